@@ -48,8 +48,8 @@ fn both_ways(criterion: &mut Criterion, name: &str, message: &Message<'_>) {
     let mut encoded = Vec::new();
     codec::encode(&mut encoded, RequestId(1), message);
     let frame = Frame::split(&encoded).unwrap().unwrap();
-    let decode = |frame: Frame<'_>| codec::decode(&params, frame.header.kind, frame.body).is_ok();
-    let decoded = codec::decode(&params, frame.header.kind, frame.body);
+    let decode = |frame: Frame<'_>| codec::decode(&params, &frame.header, frame.body).is_ok();
+    let decoded = codec::decode(&params, &frame.header, frame.body);
     assert_eq!(decoded.as_ref(), Ok(message));
 
     let mut group = criterion.benchmark_group("codec");

@@ -123,7 +123,7 @@ fn config(folder: &Path, name: &str) -> Arc<LinkConfig> {
         name,
         params,
         copies: CopyRules::default(),
-        features: 0,
+        features: proto::features::REQUIRED,
     };
     LinkConfig::new(&pems, hello).unwrap()
 }

@@ -116,7 +116,7 @@ pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wron
 /// A cause, its code, its first word for Redis clients, and a text that all its errors contain.
 type Row = (Cause, FailureCode, &'static str, &'static str);
 
-/// The first row that matches wins. Released nodes send these texts, so none may change.
+/// The first row that matches wins. Nodes of 0.4.0 send these texts, so none may change.
 #[rustfmt::skip]
 static TABLE: [Row; 23] = [
     (Cause::UnknownCommand, Invalid, "ERR", "unknown command"),
@@ -152,7 +152,7 @@ const fn general(code: FailureCode, word: &'static str, text: &'static str) -> R
 mod tests {
     use super::*;
     use crate::codec;
-    use crate::frame::HEADER_BYTES;
+    use crate::frame::{HEADER_BYTES, Header};
     use crate::message::{Answer, Message, RequestId};
     use crate::peer::RingParams;
 
@@ -167,7 +167,11 @@ mod tests {
         for (cause, ..) in TABLE {
             let (sent, mut frame) = (Message::Answer(Answer::Failed(cause.failed())), Vec::new());
             codec::encode(&mut frame, RequestId(1), &sent);
-            let got = codec::decode(&params, codec::kind::of(&sent), &frame[HEADER_BYTES..]);
+            let got = codec::decode(
+                &params,
+                &Header::parse(&frame).unwrap().unwrap(),
+                &frame[HEADER_BYTES..],
+            );
             let Ok(Message::Answer(Answer::Failed(failed))) = got else {
                 panic!("{cause:?}: {got:?}");
             };

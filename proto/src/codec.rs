@@ -4,6 +4,8 @@
 //! buffer. [`decode`] reads the body of a frame in place. It checks the layout, lengths, codes and
 //! texts, and recomputes the ids of peers; a value stays borrowed from the receive buffer. Neither
 //! function allocates for Get, Put, Delete, Value, Stored, Absent and the empty messages.
+//!
+//! [`kind`] has the table of all messages. The other modules have their layouts, by subject.
 
 #![cfg_attr(
     not(test),
@@ -15,42 +17,34 @@
 )]
 
 pub mod batch;
+mod body;
 mod code;
 mod copies;
 mod decode;
 mod decoder;
 mod encode;
 mod error;
-mod group;
+mod hello;
+mod keys;
 pub mod kind;
 mod labelled;
 mod peers;
-mod rank_level;
-mod ranked;
-mod report;
 pub mod request_batch;
-pub mod round;
+mod ring;
+mod round;
 mod scan;
 mod slots;
+mod status;
 mod stream;
 
-pub use decode::decode;
-pub use decode::decode_success;
+pub use decode::{decode, decode_success};
 pub use decoder::Decoder;
-pub use encode::encode_answer;
-pub use encode::{encode, encode_flagged};
+pub use encode::{encode, encode_answer, encode_flagged, frame};
 pub use error::DecodeError;
 pub use kind::allowed;
-pub use peers::{TUNNEL_BYTES_MAX, decode_rumour, decode_tunnel, encode_rumour, encode_tunnel};
-pub use rank_level::{decode_rank_level, encode_level};
-pub use ranked::{
-    decode_confirmed, decode_probes, decode_ranked, encode_confirmed, encode_probes, encode_ranked,
-};
-pub use report::decode_hang_report;
-pub use report::{decode_report, encode_report};
+pub use peers::TUNNEL_BYTES_MAX;
 pub use slots::{join_slots, split_slots};
-pub use stream::AppendFrame;
-pub use stream::{Appended, split_append};
+pub use stream::{AppendFrame, Appended, split_append};
 
 use crate::frame::{Frame, FrameError};
 

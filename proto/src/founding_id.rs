@@ -20,12 +20,10 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
+use crate::features;
 use crate::message::RequestId;
 use crate::message::level::FormatLevel;
 use crate::planted::{self, Shortcut};
-
-/// The bit of `Hello::features` of a node that tells its founding, and takes a second Hello.
-pub const FEATURE_FOUNDING_ID: u64 = 1 << 31;
 
 /// The founding of a host.
 ///
@@ -162,7 +160,7 @@ impl Told {
     #[must_use]
     pub fn of(features: u64, request: RequestId) -> Self {
         match NonZeroU64::new(request.0) {
-            _ if features & FEATURE_FOUNDING_ID == 0 => Self::Unaware,
+            _ if features & features::FOUNDING_ID == 0 => Self::Unaware,
             None => Self::Blank,
             Some(number) => Self::Founding(FoundingId(number)),
         }
@@ -268,7 +266,7 @@ mod tests {
         ] {
             assert_eq!(id.to_string().parse(), Ok(id));
             let request = FoundingId::request_id(Some(id));
-            assert_eq!(Told::of(FEATURE_FOUNDING_ID, request), Told::Founding(id));
+            assert_eq!(Told::of(features::FOUNDING_ID, request), Told::Founding(id));
             assert_eq!(Told::of(0, request), Told::Unaware);
         }
         assert_ne!(FoundingId::draw(0, 0), FoundingId::NONE);

@@ -23,9 +23,6 @@ use crate::message::{Message, RequestId, RequestIds};
 use crate::peer::{NodeName, Peer};
 use crate::proximity::{Proximity, ProximityOutput};
 
-/// The bit of `Hello::features` of a node with `routing = kademlia`.
-pub const FEATURE_KADEMLIA: u64 = 4;
-
 /// The greatest k.
 pub const K_MAX: usize = 64;
 

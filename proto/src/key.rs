@@ -56,6 +56,9 @@ impl PartialOrd for Key {
     }
 }
 
+/// The keys after the first bound, up to and including the second one. `None` is no bound.
+pub type KeyRange = (Option<Key>, Option<Key>);
+
 impl Key {
     /// The key with these 32 bytes.
     #[must_use]

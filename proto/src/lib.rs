@@ -17,7 +17,7 @@
 //!
 //! let params = RingParams { ring: "demo".into(), successors: 4, virtual_nodes_max: 1, value_max: 100 };
 //! let frame = codec::frames(&bytes).next().ok_or("the frame is whole")??;
-//! let Message::Request(read) = codec::decode(&params, frame.header.kind, frame.body)? else {
+//! let Message::Request(read) = codec::decode(&params, &frame.header, frame.body)? else {
 //!     panic!("a request was sent");
 //! };
 //! assert_eq!(frame.header.request, RequestId(7));
@@ -34,6 +34,7 @@ pub mod codec;
 pub mod copy_rules;
 pub mod dht_api;
 pub mod doubt;
+pub mod features;
 pub mod founding_id;
 pub mod frame;
 pub mod id;

@@ -39,11 +39,11 @@ pub use error::LinkError;
 pub(crate) use error::tls_reason;
 
 use crate::codec;
+use crate::features;
 use crate::founding_id::{FoundingId, Meet, Told};
 use crate::frame::{Frame, VERSION_OFFSET};
 use crate::identity::CertIdentity;
 use crate::limits::REASON_BYTES_MAX;
-use crate::message::stream::{FEATURE_SHARD_LINKS, feature_core};
 use crate::message::{Hello, Message, Refuse, RequestId, Role};
 use crate::peer::NodeName;
 pub use crate::tls::{Expiry, LinkPems};
@@ -101,7 +101,7 @@ impl Link {
     #[must_use]
     pub fn with_core(self, core: u8) -> Self {
         Self {
-            features: feature_core(core),
+            features: features::of_dialler(core),
             ..self
         }
     }
@@ -117,7 +117,7 @@ impl Link {
     #[must_use]
     pub fn with_shard_links(self) -> Self {
         Self {
-            features: FEATURE_SHARD_LINKS,
+            features: features::SHARD_LINKS,
             ..self
         }
     }
@@ -125,7 +125,7 @@ impl Link {
     /// Tells the client that has dialled that the ring has never had data of format 1.
     #[must_use]
     pub fn without_format_1(self) -> Self {
-        let features = self.features | crate::message::level::FEATURE_NO_FORMAT_1;
+        let features = self.features | features::NO_FORMAT_1;
         Self { features, ..self }
     }
 

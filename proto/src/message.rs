@@ -12,7 +12,6 @@ pub mod group;
 pub mod health;
 pub mod level;
 pub mod peers;
-pub mod probe;
 pub mod report;
 pub mod round;
 pub mod scan;
@@ -133,9 +132,7 @@ pub enum Message<'a> {
     Ping,
     /// Answer to `Ping`.
     Pong,
-    /// Serving host to holder: records of a stream of writes.
-    Append(stream::Append<'a>),
-    /// Answer to `Append`.
+    /// Replica to owner: the answer to the records of a stream, which [`crate::codec::AppendFrame`] carries.
     Ack(stream::Ack),
     /// Node to node: find the owner of a position, recursively. Answered on the same link by
     /// `HopAck` as soon as the receiver takes the lookup over. The origin gets `Found` or
@@ -185,14 +182,25 @@ pub enum Message<'a> {
     /// The receiver does not own the key.
     NotOwner,
     /// Answer to a write that was read after its time limit (see `WriteId`). Nothing was applied.
-    Late {
-        /// The receiver's clock, in milliseconds since 1970.
-        at_ms: u64,
-    },
-    /// Node to node: a request about the copies of a slot. Answered by `CopiesReply`.
-    CopiesAsk(copies::Ask),
-    /// Answer to `CopiesAsk`.
-    CopiesReply(copies::Reply),
+    Late(Late),
+    /// Node to node: a request about the copies of a slot. Answered by `CopiesResponse`.
+    Copies(Box<copies::Request>),
+    /// Answer to `Copies`.
+    CopiesResponse(copies::Response),
+    /// Owner to replica: the slots that still have the owner's terms. Answered by `RoundAnswer`.
+    RoundProbe(round::RoundProbe),
+    /// Answer to `RoundProbe`.
+    RoundAnswer(round::RoundAnswer),
+    /// Owner to replica: the terms of some slots. Answered by `Confirmed`.
+    Probes(round::Probes),
+    /// Answer to `Probes`.
+    Confirmed(round::Confirmed),
+    /// Node to node: news about a host. Answered by `Rumour` if it is a suspicion.
+    Rumour(peers::Rumour),
+    /// Node to node: frames on their way through a third node, or their answers.
+    Tunnel(peers::Tunnel<'a>),
+    /// Node to node: the sender's report. Answered by `Report`.
+    Report(report::Report),
     /// Node to node: the sender is about to leave the ring. It serves nothing any more, but still
     /// hands over its records. Answered by `Done`.
     Leaving,
@@ -223,34 +231,14 @@ pub enum Message<'a> {
 impl Message<'_> {
     /// Removes the names of keys, for a ring that does not write format 3.
     pub fn remove_names(&mut self) {
-        if let Self::Request(request) = self {
-            request.name = None;
-        }
-        self.records_mut()
-            .iter_mut()
-            .for_each(|record| (record.name, record.kind) = Default::default());
-    }
-
-    pub(crate) const fn records(&self) -> &[copies::Copied] {
-        match self {
-            Self::CopiesAsk(ask) => match ask.bare() {
-                copies::Ask::Store { records, .. } => records.as_slice(),
-                _ => &[],
-            },
-            Self::CopiesReply(copies::Reply::Fetched { records }) => records.as_slice(),
-            _ => &[],
-        }
-    }
-
-    pub(crate) fn records_mut(&mut self) -> &mut [copies::Copied] {
-        match self {
-            Self::CopiesAsk(copies::Ask::Store { records, .. })
-            | Self::CopiesReply(copies::Reply::Fetched { records }) => records,
-            Self::CopiesAsk(copies::Ask::InTerm(_, ask)) => match &mut **ask {
-                copies::Ask::Store { records, .. } => records,
-                _ => &mut [],
-            },
-            _ => &mut [],
+        let records = match self {
+            Self::Request(request) => return request.name = None,
+            Self::Copies(request) => request.records_mut(),
+            Self::CopiesResponse(response) => response.records_mut(),
+            _ => return,
+        };
+        for record in records {
+            (record.name, record.kind) = Default::default();
         }
     }
 }
@@ -267,9 +255,15 @@ pub struct Hello {
     pub params: RingParams,
     /// The settings of the sender's copies. Nodes warn of differences.
     pub copies: CopyRules,
-    /// Feature bits: optional abilities of the sender; unknown bits are ignored. See
-    /// [`level::FEATURE_FORMAT_3`].
+    /// The abilities and settings of the sender: see [`crate::features`]. Unknown bits are ignored.
     pub features: u64,
+}
+
+/// The answer to a write that was read after its time limit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Late {
+    /// The receiver's clock, in milliseconds since 1970.
+    pub at_ms: u64,
 }
 
 /// The role that a certificate gives its holder.

@@ -14,9 +14,6 @@ use std::time::Duration;
 use crate::message::{RequestId, RequestIds};
 use crate::peer::{NodeName, Peer};
 
-/// The bit of `Hello::features` of a node that routes by proximity. It is only for reports.
-pub const FEATURE_PROXIMITY: u64 = 1 << 20;
-
 /// The most links for each virtual node that stay open although they have carried nothing but pings.
 pub const PROBE_LINKS_MAX: usize = 64;
 

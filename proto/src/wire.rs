@@ -3,7 +3,7 @@
 //! Integers are little-endian, pointers are relative and have 32 bits, and there is no padding. The
 //! root is at the end of the body. Values, texts and lists lie before it, and the root points to
 //! them with an offset and a length. Roles, modes and codes are single bytes (see `codec::code`). A
-//! released struct never changes, because rkyv cannot read an older layout: a changed message gets
+//! struct never changes, because rkyv cannot read another layout: a changed message gets
 //! a new kind. `codec/golden.txt` has sample bytes of every kind. The three most frequent ones:
 //!
 //! ```text
@@ -290,17 +290,17 @@ pub(crate) struct Lookup {
 #[derive(Archive, Serialize)]
 pub(crate) enum CopiesAsk<'a> {
     Claim {
-        member: u16,
+        vnode: u16,
         clock: u64,
         at_ms: u64,
     },
     Store {
-        member: u16,
+        vnode: u16,
         number: u64,
         records: Records<'a>,
     },
     Compare {
-        member: u16,
+        vnode: u16,
         digest: u64,
         at_ms: u64,
     },
@@ -344,7 +344,7 @@ pub(crate) enum CopiesReply<'a> {
     Keep {
         is_serving: u8,
         has_all: u8,
-        are_level: u8,
+        are_in_sync: u8,
     },
     Fetched {
         records: Records<'a>,
@@ -417,7 +417,7 @@ pub(crate) struct Evict {
 #[derive(Archive, Serialize)]
 pub(crate) struct StreamedHead {
     pub(crate) slot: u16,
-    pub(crate) member: u16,
+    pub(crate) vnode: u16,
     pub(crate) owner_term: Option<OwnerTerm>,
     pub(crate) has_label: bool,
     pub(crate) is_continued: bool,
@@ -461,7 +461,7 @@ pub(crate) enum GroupAsk {
     },
     Dismiss([u64; 2]),
     CatchUp {
-        member: u16,
+        vnode: u16,
         digest: u64,
         at_ms: u64,
         is_full: bool,

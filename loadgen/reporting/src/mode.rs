@@ -1,12 +1,8 @@
 //! The routing and the consistency of the measured ring. A summary keeps them among its `metrics`,
 //! as 0 or 1.
 
+use proto::features;
 use std::fmt;
-
-use proto::kademlia::FEATURE_KADEMLIA;
-use proto::message::level::{FEATURE_CONFIRMED_READS, FEATURE_MAJORITY};
-use proto::message::round::FEATURE_LEASED_READS;
-use proto::proximity::FEATURE_PROXIMITY;
 
 use super::{Metric, Summary};
 
@@ -48,11 +44,11 @@ impl RingMode {
     #[doc(hidden)]
     pub const fn from_features(features: u64) -> Self {
         Self {
-            is_kademlia: features & FEATURE_KADEMLIA != 0,
-            has_proximity: features & FEATURE_PROXIMITY != 0,
-            refuses_minority: features & FEATURE_MAJORITY != 0,
-            confirms_reads: features & FEATURE_CONFIRMED_READS != 0,
-            has_leases: features & FEATURE_LEASED_READS != 0,
+            is_kademlia: features & features::KADEMLIA != 0,
+            has_proximity: features & features::PROXIMITY != 0,
+            refuses_minority: features & features::MAJORITY != 0,
+            confirms_reads: features & features::CONFIRMED_READS != 0,
+            has_leases: features & features::LEASED_READS != 0,
         }
     }
 

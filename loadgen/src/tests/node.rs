@@ -115,7 +115,7 @@ fn serve_link(
         let mut answers = Vec::new();
         while let Some(frame) = link.poll_frame() {
             number += 1;
-            let message = codec::decode(&params(), frame.header.kind, frame.body).unwrap();
+            let message = codec::decode(&params(), &frame.header, frame.body).unwrap();
             let mut one = Vec::new();
             if let Some((_, code)) = refusals.filter(|it| number.is_multiple_of(it.0)) {
                 let failed = Answer::Failed(Failed {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use proto::cause::{self, Cause};
 use proto::codec;
 use proto::link::{Link, LinkConfig, LinkError};
-use proto::message::level::FEATURE_FORMAT_3;
 use proto::message::{Answer, Failed, Hello, Message, RequestId, RequestIds};
 use proto::peer::NodeName;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -152,7 +151,7 @@ impl Connection {
     ) -> Result<Option<T>, ConnectionError> {
         let params = self.hello().params.clone();
         while let Some(frame) = self.link.poll_frame() {
-            let message = codec::decode(&params, frame.header.kind, frame.body)
+            let message = codec::decode(&params, &frame.header, frame.body)
                 .map_err(|error| ConnectionError::Protocol(self.node.clone(), error.to_string()))?;
             if let Some(picked) = pick(frame.header.request, &message) {
                 return Ok(Some(picked));
@@ -208,9 +207,6 @@ pub(crate) fn fit(message: &mut Message<'_>, hello: &Hello) -> Result<(), Failed
         && request.value_bytes() > value_max
     {
         return Err(cause::value_too_long(value_max, request.value_bytes()));
-    }
-    if hello.features & FEATURE_FORMAT_3 == 0 {
-        message.remove_names();
     }
     Ok(())
 }

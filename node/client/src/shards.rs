@@ -7,7 +7,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use proto::message::stream::offered_shards;
+use proto::features;
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
@@ -40,7 +40,7 @@ impl Shards {
             RandomState::new().hash_one(()) as u8 % u8::MAX,
         );
         let first = Channel::open(identity, node, named, Silence::new(false)).await?;
-        let count = offered_shards(first.hello().features).unwrap_or(1);
+        let count = features::offered_shards(first.hello().features).unwrap_or(1);
         Ok(Self {
             first: Arc::new(first),
             first_shard: named % count,
@@ -105,7 +105,7 @@ impl Shards {
         let permit = Arc::clone(room).try_acquire_owned().ok()?;
         let channel = self.first.open_sibling(identity, shard).await.ok()?;
         // The node may have filled up since the first connection.
-        offered_shards(channel.hello().features).map(|_| (Arc::new(channel), permit))
+        features::offered_shards(channel.hello().features).map(|_| (Arc::new(channel), permit))
     }
 
     fn further(&self) -> MutexGuard<'_, Vec<Arc<OnceCell<Attempt>>>> {

@@ -341,11 +341,11 @@ pub fn raise_levels(
     }
     manifest.founder = founder;
     manifest.level = manifest.level.max(level);
-    if later.delta_level.is_some_and(|it| it.0.writes_format_3()) && level.writes_format_3() {
+    if later.delta_level.is_some_and(|it| it.0.writes_format()) && level.writes_format() {
         manifest.format = FORMAT_DELTAS;
-    } else if later.rank_level.is_some_and(|it| it.0.refuses_old()) {
+    } else if later.rank_level.is_some_and(|it| it.0.is_agreed()) {
         manifest.format = manifest.format.max(FORMAT_RANKED);
-    } else if level.writes_format_3() {
+    } else if level.writes_format() {
         manifest.format = manifest.format.max(FORMAT_UPGRADED);
     }
     manifest.write_with(dir, later)

@@ -14,7 +14,7 @@
 //! report   the bytes of pushes from which publishers wait, topics whose publishers wait anyway
 //! ```
 //!
-//! Older releases and the watchers of keys send no report, and get no count and no numbers.
+//! The watchers of keys send no report, and get no count and no numbers.
 //!
 //! A lease at the hub exists only as long as it has got every message. So the broker drops one that would
 //! miss a message, and begins a term only with the leases from the very term before. The holder's

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use proto::chord::LookupResult;
+use proto::message::copies::{Request, Response};
 use proto::time::Now;
 use replication::Output;
-use replication::message::{Request, Response};
 
 use super::latency::Latencies;
 use super::request::Terms;

@@ -37,8 +37,8 @@ use proto::codec;
 use proto::key::Key;
 use proto::limits::LONG_FRAME_BODY_BYTES_MAX;
 use proto::message::{
-    Action, Answer, Edit, Failed, FailureCode, Lookup, LookupAnswer, LookupFailure, LookupMode,
-    Message, Request, RequestId, Route,
+    Action, Answer, Edit, Failed, FailureCode, Late, Lookup, LookupAnswer, LookupFailure,
+    LookupMode, Message, Request, RequestId, Route,
 };
 use proto::peer::{NodeName, Peer, RingParams};
 use proto::time::Now;
@@ -328,7 +328,7 @@ impl Gateway {
         if !is_awaited {
             return;
         }
-        if let Message::Late { at_ms } = message {
+        if let Message::Late(Late { at_ms }) = message {
             self.clocks.note(from.clone(), at_ms, cx.now);
             operation.history.was_late = true;
             if let Some(reply) = operation.outlived_gateway(at_ms) {
@@ -349,7 +349,7 @@ impl Gateway {
         let operation = self.operations.at(index);
         let code = match &message {
             Message::NotOwner => Some(NotMember),
-            Message::Late { .. } => Some(Overloaded),
+            Message::Late(_) => Some(Overloaded),
             Message::Answer(Answer::Failed(failed)) => Some(failed.code),
             _ => None,
         };
@@ -377,7 +377,7 @@ impl Gateway {
             (Some(Unknown), _) if operation.is_write() => self.missed(index, GivenUp::ByPeer, cx),
             // The owner has changed nothing. Ask it again soon: it will have room then.
             (Some(Overloaded), message) => {
-                if !matches!(message, Message::Late { .. }) {
+                if !matches!(message, Message::Late(_)) {
                     // It is in reach, so a third node would not help.
                     operation.relay_at = operation.relay_at.max(relay_at);
                 }

@@ -19,7 +19,7 @@ pub(crate) const TAG_SCAN: u8 = 7;
 pub(crate) const TAG_HEALTH: u8 = 8;
 pub(crate) const TAG_ROSTER: u8 = 9;
 /// Replication. The instance is the slot, and the sequence number is the exchange. The answers may
-/// come in sets of slots. Nodes without `FEATURE_PEERS` use the tag 5.
+/// come in sets of slots.
 pub(crate) const TAG_COPIES: u8 = 10;
 /// The failure detector. The sequence number is that of a tunnel, or the time of a ping.
 pub(crate) const TAG_PEERS: u8 = 11;
@@ -32,7 +32,7 @@ pub(crate) const TAG_MEMBER: u8 = 13;
 pub(crate) const TAG_BATCHED: u8 = 14;
 /// Requests that were forwarded once, twice and so on.
 pub(crate) const PASSED_TAGS: RangeInclusive<u8> = 16..=19;
-/// A bit in the tags of the gateway. A host that takes request batches does not pass such a write on, but refuses it
+/// A bit in the tags of the gateway. A host does not pass such a write on, but refuses it
 /// with `NoRoute`. So the write cannot be on its way any more once that host is dead.
 pub(crate) const DIRECT: u8 = 32;
 
@@ -47,8 +47,8 @@ pub(crate) fn ping_age(id: RequestId, now: Duration) -> Option<Duration> {
     (id.tag() == TAG_PEERS).then(|| Duration::from_millis(age_ms.into()))
 }
 
-/// The id without [`DIRECT`], which earlier releases do not know.
-pub(crate) fn released(id: RequestId) -> RequestId {
+/// The id without [`DIRECT`].
+pub(crate) fn plain(id: RequestId) -> RequestId {
     with_tag(id, id.tag() & !DIRECT)
 }
 

@@ -75,9 +75,6 @@ pub enum ScanError {
     /// The same step may succeed later.
     #[error("this node is not a member of the ring now")]
     NotMember,
-    /// The ring is in the middle of an upgrade.
-    #[error("{0} runs an older version, which cannot tell its keys: install the new one there")]
-    Old(NodeName),
 }
 
 /// The steps in progress, each under the id of its present attempt.

@@ -28,22 +28,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::chord::FoundingRule;
-use proto::codec::batch::FEATURE_BATCHES;
-use proto::codec::request_batch::FEATURE_REQUEST_BATCHES;
 use proto::copy_rules::{CopyRules, Zone};
 use proto::doubt::DoubtRules;
-use proto::founding_id::FEATURE_FOUNDING_ID;
-use proto::kademlia::{FEATURE_KADEMLIA, KademliaConfig};
+use proto::features;
+use proto::kademlia::KademliaConfig;
 use proto::lifetimes::Lifetimes;
-use proto::message::level::{
-    FEATURE_CONFIRMED_READS, FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, FEATURE_MAJORITY,
-};
-use proto::message::peers::{FEATURE_LOANS, FEATURE_PEERS, FEATURE_PROBATION};
-use proto::message::report::{FEATURE_HANG_REPORTS, FEATURE_REPORTS};
-use proto::message::round::{FEATURE_LEASED_READS, FEATURE_ROUNDS};
-use proto::message::stream::feature_streams;
 use proto::peer::{NodeName, RingParams};
-use proto::proximity::FEATURE_PROXIMITY;
 use storage::store::Eviction;
 use storage::wal::cipher::MasterKey;
 use storage::wal::settings::SyncPolicy;
@@ -399,9 +389,9 @@ impl Config {
     pub(crate) fn all_features(&self) -> u64 {
         let bit = |is_set: bool, bit: u64| if is_set { bit } else { 0 };
         self.features()
-            | bit(self.has_proximity(), FEATURE_PROXIMITY)
-            | bit(!self.has_local_reads(), FEATURE_CONFIRMED_READS)
-            | bit(self.has_leased_reads(), FEATURE_LEASED_READS)
+            | bit(self.has_proximity(), features::PROXIMITY)
+            | bit(!self.has_local_reads(), features::CONFIRMED_READS)
+            | bit(self.has_leased_reads(), features::LEASED_READS)
     }
 
     /// Whether a setting that has no field here is this word.
@@ -436,28 +426,13 @@ impl Config {
     pub const fn features(&self) -> u64 {
         let majority = match self.minority {
             Minority::Serve => 0,
-            Minority::Refuse => FEATURE_MAJORITY,
+            Minority::Refuse => features::MAJORITY,
         };
         let routing = match self.routing {
             Routing::Chord => 0,
-            Routing::Kademlia => FEATURE_KADEMLIA,
+            Routing::Kademlia => features::KADEMLIA,
         };
-        FEATURE_FORMAT_3
-            | FEATURE_FORMAT_4
-            | FEATURE_FORMAT_5
-            | feature_streams(self.shards)
-            | FEATURE_REPORTS
-            | FEATURE_HANG_REPORTS
-            | FEATURE_PEERS
-            | FEATURE_PROBATION
-            | FEATURE_LOANS
-            | FEATURE_FOUNDING_ID
-            | FEATURE_ROUNDS
-            | FEATURE_BATCHES
-            | FEATURE_REQUEST_BATCHES
-            | majority
-            | routing
-            | self.eviction.features()
+        features::of_node(self.shards) | majority | routing | self.eviction.features()
     }
 
     /// Whether the node chooses the value of `key`.

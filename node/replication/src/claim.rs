@@ -37,12 +37,12 @@ use crate::host::Host;
 use crate::host::context::Context;
 use crate::host::reach::{HAND_OVER_PAUSE, RETRY};
 use crate::host::scheduler::Work;
-use crate::message::CopyInfo;
 use crate::repair::records::take_head_start;
 use crate::repair::{Mirroring, Repair};
 use crate::rules::Protocol;
 use crate::rules::known::{Criteria, Verdict};
 use crate::rules::ranked::Choice;
+use proto::message::copies::CopyInfo;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Leadership {
@@ -194,7 +194,7 @@ impl Leadership {
     /// has to log. The origin is `None` until the slot is known.
     pub(crate) fn owner_term(&self, clock: u64, host: &Host) -> Option<OwnerTerm> {
         let origin = self.group().map(|group| group.membership.origin);
-        host.protocol().checks_terms().then_some(OwnerTerm {
+        host.protocol().logs_memberships().then_some(OwnerTerm {
             term: self.term,
             clock,
             origin,
@@ -418,7 +418,7 @@ impl Leadership {
         // The *head start* sets the clock for versions ahead, so that this host's writes beat the last ones of the
         // former owner, which it may not see. `decide` takes it when this host begins to serve. A ring without
         // memberships takes it here too. The others wait, because a host that starts alone may have a wrong clock.
-        if cx.protocol().advances_clock_early() {
+        if !cx.protocol().logs_memberships() {
             take_head_start(cx.copies, cx.now);
         }
         let (host, mut evidence) = (&*cx.host, Box::<Evidence>::default());
@@ -453,7 +453,7 @@ impl Leadership {
         let host = &*cx.host;
         let mut hosts: BTreeSet<_> = cx.replicas().iter().cloned().collect();
         if !planted::is(Bug::ClaimAsksFew) {
-            let most = if host.protocol().asks_nearest_first() {
+            let most = if host.protocol().logs_memberships() {
                 host.placement.copies.max(ASKED_FIRST_MIN)
             } else {
                 usize::MAX
@@ -534,7 +534,7 @@ impl Leadership {
         // an answer is outstanding.
         if let Some(evidence) = self.evidence().filter(|_| repair.is_between_sources()) {
             let mut hosts = evidence.unasked();
-            if hosts.is_empty() && cx.protocol().asks_nearest_first() && !evidence.is_conclusive() {
+            if hosts.is_empty() && cx.protocol().logs_memberships() && !evidence.is_conclusive() {
                 let after = cx.host.placement.hosts_after(cx.slot);
                 let others: BTreeSet<_> = after.chain(&cx.host.reach.reminding).collect();
                 hosts.extend(
@@ -575,7 +575,7 @@ impl Leadership {
         cx: &mut Context<'_>,
     ) {
         self.refused = 0;
-        if !cx.protocol().may_doubt() {
+        if !cx.protocol().logs_memberships() {
             take_head_start(cx.copies, cx.now);
             self.role = Role::NoMembership;
             return;

@@ -12,14 +12,15 @@
 //! leave them out.
 
 use proto::key::Key;
+use proto::key::KeyRange;
 use proto::membership::HardState;
 use proto::rank::Rank;
 use proto::slot::{Slot, SlotSet};
 use proto::time::Now;
 use storage::shard::{Intake, Shard, WriteError};
 use storage::slice::Slice;
+use storage::store::Probe;
 use storage::store::record::Record;
-use storage::store::{KeyRange, Probe};
 use storage::wal::log::AppendError;
 use storage::wal::names::Lsn;
 

@@ -1,5 +1,5 @@
 //! Keeps a slot available while a broken link makes two hosts claim it. A *detour* names the next host on the way to
-//! the slot's owner. It is the fallback for open rings and old peers, which have no tunnels.
+//! the slot's owner. It is the fallback for open rings, which have no tunnels.
 //!
 //! Say that B cannot reach the owner A. B drops A from its ring, so it gets requests for A's slots, and claims them.
 //! The replica C still reaches A, and refuses these claims. After repeated refusals B notes a detour to C, and C has

@@ -38,7 +38,6 @@ use self::room::Room;
 use self::scheduler::Scheduler;
 use crate::config::ReplicaConfig;
 use crate::copies::Copies;
-use crate::message::{ExchangeId, Request};
 use crate::output::Output;
 use crate::report::WorkCounts;
 use crate::rounds::Rounds;
@@ -46,6 +45,7 @@ use crate::rounds::promises::Promises;
 use crate::rules::{Protocol, Rules};
 use crate::stream::outbox::Outbox;
 use crate::unhashed::Unhashed;
+use proto::message::copies::{ExchangeId, Request};
 
 /// This host, as one core knows it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -161,7 +161,7 @@ impl Host {
     /// answers are there when the disk counts as hung.
     pub(crate) fn seeks_deputies(&self) -> bool {
         self.room.is_lacking()
-            || self.hang.disk() != DiskState::Working && self.protocol().delegates_when_full()
+            || self.hang.disk() != DiskState::Working && self.protocol().logs_memberships()
     }
 
     /// Whether this host hands the slots that it serves to deputies.

@@ -18,7 +18,8 @@
 //! | `rounds` | confirms reads by probes and leases, and keeps the promises to other owners |
 //! | `fallback` | finds a way around a broken link where the engine has no tunnel |
 //! | `rules` | decides wherever the four protocols differ ([`Protocol`]), and has the rules of ranks |
-//! | [`message`], [`wire`] | define the messages between hosts, and their released form |
+//!
+//! [`proto::message::copies`] has the messages between hosts.
 //!
 //! # A write on two hosts
 //!
@@ -98,7 +99,6 @@ mod config;
 mod copies;
 mod fallback;
 mod host;
-pub mod message;
 mod output;
 mod repair;
 mod replica;
@@ -108,7 +108,6 @@ mod rules;
 mod slot;
 mod stream;
 mod unhashed;
-pub mod wire;
 
 pub use self::config::ReplicaConfig;
 pub use self::copies::Copies;

@@ -4,14 +4,14 @@
 //! overtake the writes that it covers. `Unknown`, `SetAside` and `Drop` are no messages, but work for this host.
 
 use proto::codec::AppendFrame;
-use proto::message::ReplyTo;
-use proto::message::copies::Copied;
+use proto::message::copies::{Copied, NO_EXCHANGE};
 use proto::message::stream::Ack;
+use proto::message::{ReplyTo, RequestId};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use storage::wal::names::Lsn;
 
-use crate::message::{ExchangeId, Request, Response};
+use proto::message::copies::{ExchangeId, Request, Response};
 
 /// An effect. Each message names the method of [`crate::Replica`] that takes it on the other host.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -43,4 +43,15 @@ pub enum Output {
     SetAside { records: Vec<Copied> },
     /// Remove some records of a slot, because enough other hosts have them. It recurs while any are left.
     Drop { slot: Slot },
+}
+
+/// The address at which the sender of a frame with many slots takes an answer about one of them.
+pub(crate) fn about_slot(to: ReplyTo, slot: Slot) -> ReplyTo {
+    let request = RequestId::of(
+        to.request.core(),
+        to.request.tag(),
+        slot.number(),
+        NO_EXCHANGE,
+    );
+    ReplyTo { request, ..to }
 }

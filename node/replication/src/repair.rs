@@ -32,9 +32,9 @@ use self::session::{Sending, Stage, SyncSession, Way};
 use crate::host::Host;
 use crate::host::context::Context;
 use crate::host::scheduler::Work;
-use crate::message::{ExchangeId, Request, Response};
 use crate::rules::Protocol;
 use crate::unhashed::Unhashed;
+use proto::message::copies::{ExchangeId, Request, Response};
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Repair {

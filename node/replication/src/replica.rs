@@ -42,7 +42,6 @@ use crate::copies::Copies;
 use crate::host::Host;
 use crate::host::placement::Placement;
 use crate::host::scheduler::Scheduler;
-use crate::message::{ExchangeId, Request, Response};
 use crate::output::Output;
 use crate::repair::mirror;
 use crate::slot::follower::Debt;
@@ -50,6 +49,7 @@ use crate::slot::table::Slots;
 use crate::slot::{Loss, SlotState};
 use crate::stream::queue::Delivery;
 use crate::stream::receipts::Receipts;
+use proto::message::copies::{ExchangeId, Request, Response};
 
 /// The copies of a core's slots.
 ///
@@ -165,7 +165,7 @@ impl Replica {
         });
     }
 
-    /// Ends the memberships, because the ring has given way to one with old nodes.
+    /// Ends the memberships, because the ring has given way to one of format 2.
     pub fn end_memberships(&mut self, copies: &mut impl Copies, now: Now) {
         self.host.rules.set_memberships(None);
         self.step_each(self.slots.all(), copies, now, SlotState::end_memberships);
@@ -418,7 +418,7 @@ impl Replica {
     /// A partition has healed. The other side has probably served the slots that are in doubt here, or
     /// all if this host was alone. Returns whether there are any: they wait for [`Replica::end_merge`].
     pub fn begin_merge(&mut self, copies: &mut impl Copies, now: Now) -> bool {
-        let was_alone = self.lacks_hosts() && self.protocol().catches_up_first();
+        let was_alone = self.lacks_hosts() && self.protocol().logs_memberships();
         // A lone host also has slots that are between two claims. These give way too, which makes them forget their
         // refusals, because a refused slot passes no requests on.
         let slots = self.slots.select(|it| match was_alone {
@@ -433,7 +433,7 @@ impl Replica {
     /// This host is alone after a pause, in which the others have probably served all slots. Returns
     /// whether the slots wait for [`Replica::end_merge`].
     pub fn expect_merge(&mut self, copies: &mut impl Copies, now: Now) -> bool {
-        if !self.has_partners() || !self.protocol().catches_up_first() {
+        if !self.has_partners() || !self.protocol().logs_memberships() {
             return false;
         }
         self.host.is_merging = true;
@@ -536,7 +536,7 @@ impl Replica {
     /// Other hosts have taken this one for down, and may have begun serving its slots.
     pub fn handle_given_up(&mut self, copies: &mut impl Copies, now: Now) {
         // Before this process has joined, the notice means an earlier one.
-        if self.protocol().delegates_when_full() && self.places().is_member() {
+        if self.protocol().logs_memberships() && self.places().is_member() {
             self.host.probation.note_return(now.mono);
             self.wake_by(self.host.probation.until());
         }
@@ -741,7 +741,7 @@ impl Replica {
             .give_up(host, self.host.outbox.number);
         let peer = self.host.outbox.senders.find(host);
         if let Some(peer) = peer {
-            self.host.rounds.reset(peer, self.host.rounds.link(peer));
+            self.host.rounds.reset(peer, self.host.rounds.cores(peer));
         }
         self.host.reach.detours.0.lose(host);
         if self.host.founder() == Some(host) {

@@ -19,14 +19,14 @@ use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
 use proto::membership::Term;
-use proto::message::probe::{Confirmed, Probes};
+use proto::message::round::Probes;
 use proto::message::round::{RoundAnswer, RoundProbe};
 use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
 
 use self::promises::PROMISE_TIME;
 use self::quorum::{Majorities, Need, Quorum, Wait};
-use self::voters::{Link, Probe, Voter, VoterId, Voters};
+use self::voters::{Probe, Voter, VoterId, Voters};
 use crate::stream::route::{PeerId, Peers, QuorumId};
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -49,8 +49,6 @@ pub(crate) struct Rounds {
     chosen: Vec<VoterId>,
     /// A time after the arrival of all reads that wait, and before the next round leaves.
     now: Duration,
-    /// Whether the probes to peers without rounds repeat the slots of earlier ones.
-    repeats: bool,
     /// The slots whose reads belong to this quorum from now on, or to none because their term has ended.
     /// One pass moves them all, because a failover changes thousands of slots.
     moves: BTreeMap<Slot, Option<QuorumId>>,
@@ -111,14 +109,14 @@ impl Rounds {
         self.voters.of_peer(peer).for_each(Voter::forget_probes);
     }
 
-    pub(crate) fn link(&self, peer: PeerId) -> Link {
-        self.voters.link(peer)
+    pub(crate) fn cores(&self, peer: PeerId) -> u8 {
+        self.voters.cores(peer)
     }
 
-    /// Forgets all probes and answers of a peer, which is reached in this way from now on.
-    pub(crate) fn reset(&mut self, peer: PeerId, link: Link) {
+    /// Forgets all probes and answers of a peer, which has so many cores from now on.
+    pub(crate) fn reset(&mut self, peer: PeerId, cores: u8) {
         // The waiting reads may have counted on these probes and answers, so they need another round.
-        self.voters.reset(peer, link);
+        self.voters.reset(peer, cores);
         for at in 0..self.busy.len() {
             self.want(self.busy[at], Need::Majority, self.now);
         }
@@ -279,33 +277,14 @@ impl Rounds {
         let (round, wants_promise) = (self.round, self.uses_leases && self.rests_until <= now);
         while let Some(id) = self.chosen.pop() {
             let voter = &self.voters[id];
-            if voter.link.has_rounds {
-                let probe = RoundProbe {
-                    round,
-                    tie: self.tie,
-                    epoch: voter.epoch,
-                    wants_promise,
-                };
-                self.questions
-                    .push_back((voter.peer, Question::Round(voter.core, probe)));
-            } else {
-                let own = self.busy().filter(|it| it.voters().any(|it| it == id));
-                // Each answer of a peer without rounds replaces its last one. So the slots of earlier probes are
-                // repeated if a read may still wait for a second voter, or is late. Otherwise the probe names only the
-                // slots of the reads since the last one.
-                let known = |it: &Quorum| {
-                    if it.needs_one && !self.repeats {
-                        voter.asked.round
-                    } else {
-                        0
-                    }
-                };
-                let slots = BTreeSet::from_iter(own.flat_map(|it| it.slots_after(known(it))));
-                if slots.is_empty() {
-                    continue;
-                }
-                self.ask_by_slot(id, slots, &term);
-            }
+            let probe = RoundProbe {
+                round,
+                tie: self.tie,
+                epoch: voter.epoch,
+                wants_promise,
+            };
+            self.questions
+                .push_back((voter.peer, Question::Round(voter.core, probe)));
             self.voters[id].ask(Probe {
                 round,
                 at: now,
@@ -315,7 +294,6 @@ impl Rounds {
         while let Some((id, slots)) = self.missed.pop_first() {
             self.ask_by_slot(id, slots, &term);
         }
-        self.repeats = false;
         // A read that arrives from now on needs the next round, because this one may have left before it.
         self.round += u64::from(!planted::takes(Shortcut::ProbeNumberReused));
     }
@@ -332,33 +310,6 @@ impl Rounds {
             && answer.round <= self.voters[id].asked.round
             && self.voters[id].take_answer(answer, now)
         {
-            self.judge(id, now, end);
-        }
-    }
-
-    /// Takes the answer to a probe that has named its slots.
-    pub(crate) fn handle_confirmed(
-        &mut self,
-        peer: PeerId,
-        confirmed: &Confirmed,
-        now: Duration,
-        end: impl FnMut(Slot),
-    ) {
-        // A peer with rounds gets such a probe only to fetch later terms, which come as `Outdated`. This answer must
-        // not replace its set of slots.
-        if self.link(peer).has_rounds {
-            return;
-        }
-        // Only a slot tells which core of the peer has answered.
-        let Some(slot) = confirmed.slots.first() else {
-            for voter in self.voters.of_peer(peer) {
-                voter.end_probes(confirmed.round, now);
-            }
-            return;
-        };
-        let id = self.voters.of(peer, *slot);
-        if (1..=self.voters[id].asked.round).contains(&confirmed.round) {
-            self.voters[id].take_confirmed(confirmed, now);
             self.judge(id, now, end);
         }
     }
@@ -390,7 +341,6 @@ impl Rounds {
                 );
                 quorum.restart_timer(now);
             }
-            self.repeats = true;
             self.want(self.busy[at], Need::All, now);
         }
         self.plan();
@@ -461,7 +411,7 @@ impl Rounds {
                 }
                 // The voter may have a later term for the slot, or no membership. The next round asks it for the term,
                 // and asks the other voters, which may still confirm the read.
-                if wait.round <= voter.answered && voter.link.has_rounds && !voter.has(wait.slot) {
+                if wait.round <= voter.answered && !voter.has(wait.slot) {
                     has_missed = true;
                     self.missed.entry(id).or_default().insert(wait.slot);
                 }
@@ -487,7 +437,11 @@ impl Rounds {
         let (voter, round) = (&self.voters[id], self.round);
         let slots = Vec::from_iter(slots.into_iter().map(|it| (it, term(it))));
         // If the number of the peer's cores is not known, each slot needs a frame of its own.
-        for slots in slots.chunks(if voter.link.cores == 0 { 1 } else { usize::MAX }) {
+        for slots in slots.chunks(if self.voters.cores(voter.peer) == 0 {
+            1
+        } else {
+            usize::MAX
+        }) {
             self.questions.push_back((
                 voter.peer,
                 Question::Slots(Probes {

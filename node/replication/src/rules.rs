@@ -14,7 +14,8 @@ pub struct Protocol(Variant);
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 enum Variant {
-    /// Format 2: no terms and no memberships. A claim merges all copies that it can reach.
+    /// Format 2, and a node that has met no peer yet: no terms and no memberships. A claim merges all copies that it
+    /// can reach.
     #[default]
     NoMemberships,
     /// `minority = serve` from format 3 on: memberships tell whether a claim has merged a complete copy.
@@ -40,27 +41,14 @@ macro_rules! decisions {
 }
 
 decisions! {
-    // The hosts that a claimant or an owner asks.
 
-    /// A claim asks the nearest successors first, and the others only if the answers are inconclusive.
-    asks_nearest_first: Merging | MajorityMerging | Ranked;
-    /// A host fetches the records from the owner, and lets it finish its writes, before it claims.
-    catches_up_first: Merging | MajorityMerging | Ranked;
-    /// A host whose disk is full or hangs asks another host to serve its slots.
-    delegates_when_full: Merging | MajorityMerging | Ranked;
-    /// The hosts of a slot's group count even if the ring does not list them.
-    remembers_groups: Merging | MajorityMerging | Ranked;
-    /// The owner fetches the records of a host that leaves, and does not wait for its offer.
-    fetches_from_leavers: NoMemberships;
 
     // Whether a slot is known. The module `known` has the verdict.
 
-    /// Requests carry the term of their sender, and a host refuses lower terms.
-    checks_terms: Merging | MajorityMerging | Ranked;
-    /// Each host logs the terms and memberships of its slots, and shows them in answers and offers.
+    /// Each host logs the terms and memberships of its slots, shows them in answers and offers, and refuses lower
+    /// terms. Only then does a claim ask the nearest hosts first, catch up before it begins, and end in doubt if it
+    /// reaches no complete copy. Only then does a full host hand its slots to another one.
     logs_memberships: Merging | MajorityMerging | Ranked;
-    /// A claim that reaches no complete copy leaves the slot in doubt.
-    may_doubt: Merging | MajorityMerging | Ranked;
     /// A slot in doubt still shows the values that it has, and stores plain writes.
     serves_in_doubt: NoMemberships | Merging;
     /// A program can read wherever a plain read can, because all hosts know programs, and a slot in doubt takes
@@ -95,9 +83,6 @@ decisions! {
 
     /// The owner assigns stamps only up to a bound that a majority has logged.
     bounds_stamps: MajorityMerging | Ranked;
-    /// A claimant sets its clock ahead when it begins to claim. With memberships it waits until the slot is
-    /// known, because a host that starts alone may have a wrong clock.
-    advances_clock_early: NoMemberships;
     /// Each write and membership names the position that precedes it, so that a replica notices a gap.
     checks_gaps: Ranked;
     /// A host that leaves still stores writes, because a majority may need it until the group changes.
@@ -113,11 +98,6 @@ decisions! {
     mirrors: Ranked;
     /// A claimant gives the records that only it has to another host of the group before it serves.
     shares_during_claim: NoMemberships | Merging;
-    /// A comparison of a large slot skips the ranges of keys whose digests are equal.
-    skips_equal_ranges: Merging | MajorityMerging | Ranked;
-    /// An owner takes the records of a comparison even above its memory cap. Otherwise a full ring
-    /// could not even delete values.
-    repairs_beyond_cap: Merging | MajorityMerging | Ranked;
 }
 
 impl Protocol {

@@ -40,13 +40,13 @@ use crate::host::Host;
 use crate::host::context::Context;
 use crate::host::reach::{HAND_OVER_PAUSE, RETRY};
 use crate::host::scheduler::Work;
-use crate::message::Request;
 use crate::repair::Repair;
 use crate::repair::session::Sending;
 use crate::stream::Stream;
 use crate::stream::priming::Priming;
 use crate::stream::queue::Delivery;
 use crate::unhashed::Unhashed;
+use proto::message::copies::Request;
 
 /// This host's part in one slot.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -471,7 +471,7 @@ impl SlotState {
         // Another host may serve the slot. Then even a host with all records catches up, so that the other one can
         // finish its writes. A deputy does not, because the named host has left the slot to it.
         let has_rival = !self.is_live() || self.followed().is_some() || self.leadership.has_rival;
-        let may_lag = cx.protocol().catches_up_first() && has_rival && !self.learners.need_deputy();
+        let may_lag = cx.protocol().logs_memberships() && has_rival && !self.learners.need_deputy();
         let is_behind = may_lag || self.leadership.catch_up().is_some();
         if !is_behind || !self.leadership.must_catch_up(self.follower.followed(), cx) {
             self.claim(cx);
@@ -749,7 +749,8 @@ impl SlotState {
         self.leadership.hear_source(host, |_| false);
         if self.leadership.is_claiming() && self.repair.session(host).is_none() {
             self.leadership.ask(host, &mut self.repair, cx);
-        } else if self.leadership.is_complete() && cx.protocol().fetches_from_leavers() {
+        } else if self.leadership.is_complete() && !cx.protocol().logs_memberships() {
+            // Without memberships, the owner fetches the leaver's records, and does not wait for its offer.
             self.repair.distrust(host);
             self.repair.abort(host);
             self.repair.take_newer(host, cx);

@@ -146,7 +146,7 @@ impl Stream {
         });
         let streamed = Streamed {
             slot,
-            member: route.vnode,
+            vnode: route.vnode,
             owner_term,
             entry: entry_of(record),
             expiry_ms: record.expiry_ms,

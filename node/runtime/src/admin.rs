@@ -170,7 +170,7 @@ struct ReadyQuery {
     verbose: Option<String>,
     #[serde(rename = "in-sync")]
     in_sync: Option<String>,
-    /// The older name of `in-sync`.
+    /// Another name of `in-sync`.
     level: Option<String>,
     serving: Option<String>,
     #[serde(rename = "to-stop")]
@@ -222,8 +222,7 @@ async fn check_ready(node: Arc<Node>, query: ReadyQuery) -> Result<Response, Ref
         checks.extend(readiness::in_sync(reports.as_deref().unwrap_or_default()));
         // In an open ring, any stranger could keep this check from passing.
         if readiness::is_ready(&checks) && node.current().config.work().is_none() {
-            let may_have_gaps = reports.iter().flatten().any(|core| core.format == 2);
-            checks.push(in_sync::check(&node, may_have_gaps).await);
+            checks.push(in_sync::check(&node).await);
         }
     }
     let is_ready = readiness::is_ready(&checks);

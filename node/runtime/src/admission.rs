@@ -33,8 +33,8 @@
 //! reading or sending. After two in a row have stopped in their turn, it also closes those that wait with a part of a
 //! request.
 //!
-//! An answer gets no room in advance if a third node passes it on, if its request exceeds 256 KiB and goes to another
-//! node, or if the gateway or the owner runs an older release.
+//! An answer gets no room in advance if a third node passes it on, or if its request exceeds 256 KiB and goes to
+//! another node.
 //!
 //! A core takes at most two steps of TLS handshakes at the peer port, and two at the ports for Redis, before it serves
 //! waiting clients and peers again.

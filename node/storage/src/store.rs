@@ -30,6 +30,7 @@ mod tests;
 mod tombstone_times;
 mod wheel;
 
+use proto::key::KeyRange;
 use proto::key::{KEY_BYTES, Key};
 use proto::limits::LONG_VALUE_BYTES_MAX;
 use proto::message::scan::Tally;
@@ -45,7 +46,6 @@ pub(crate) use self::filing::Place;
 use self::filing::due_s;
 use self::flushes::Flushes;
 use self::index::Index;
-pub use self::leaves::KeyRange;
 use self::loan::Loan;
 pub(crate) use self::origin::{Origin, Segments};
 use self::pins::Pins;

@@ -1,13 +1,12 @@
 //! All virtual nodes of one host as one state machine. It passes each message to the right virtual
 //! node, delivers messages between them directly, and publishes one routing view for all.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::surveyor::Surveyor;
-use crate::message::level::FEATURE_FORMAT_3;
-use crate::message::{Hello, Join, Message, Notify, ReplyTo, RequestId, RequestIds};
+use crate::message::{Join, Message, Notify, ReplyTo, RequestId, RequestIds};
 use crate::peer::{NodeName, Peer};
 use crate::time::Now;
 
@@ -39,8 +38,6 @@ pub struct Ring {
     founding: Founding,
     /// `None` without proximity.
     surveyor: Option<Box<Surveyor>>,
-    /// The hosts that read only plain successor lists, each with its `replication`.
-    old_hosts: BTreeMap<NodeName, u8>,
     local: VecDeque<Local>,
     outputs: VecDeque<ChordOutput>,
 }
@@ -97,7 +94,6 @@ impl Ring {
             surveyor: None,
             is_view_behind: false,
             introduced: 0,
-            old_hosts: BTreeMap::new(),
             view: Arc::default(),
             shown: 0,
             shown_at: Duration::ZERO,
@@ -231,16 +227,6 @@ impl Ring {
         }
     }
 
-    /// A link to a node is up, and this is the node's Hello.
-    pub fn handle_hello(&mut self, hello: &Hello) {
-        if hello.features & FEATURE_FORMAT_3 == 0 {
-            self.old_hosts
-                .insert(hello.name.clone(), hello.copies.replication);
-        } else {
-            self.old_hosts.remove(&hello.name);
-        }
-    }
-
     /// Leaves the ring with all virtual nodes.
     pub fn leave(&mut self, now: Now) {
         for member in &mut self.members {
@@ -278,21 +264,14 @@ impl Ring {
                 member.unbury_with_host(who);
             }
         }
-        let is_of_ring = self.is_of_ring(reply.request);
         let Some(member) = self.members.get_mut(usize::from(vnode)) else {
             self.refuse(reply, message);
             return Ok(());
         };
-        let verdict = match (message, self.old_hosts.get(from)) {
+        let verdict = match message {
             // The sender of a poll is no member, so this is no sign of life of a predecessor.
-            (Message::GetNeighbours(_), _) if Founding::is_poll(reply.request) => {
+            Message::GetNeighbours(_) if Founding::is_poll(reply.request) => {
                 member.answer_neighbours(reply, Vec::new());
-                Ok(())
-            }
-            (Message::GetNeighbours(_), Some(&copies)) if is_of_ring => {
-                let successors = member.successors.for_old_neighbour(from, copies.into());
-                member.hear(from, reply.request, now.mono);
-                member.answer_neighbours(reply, successors);
                 Ok(())
             }
             _ => member.handle_request(reply, from, message, now),

@@ -48,25 +48,6 @@ impl SuccessorList {
         all.take(SUCCESSORS_MAX).cloned().collect()
     }
 
-    /// The entries for a member of `host`, which reads only s - 1 of them and keeps `copies` copies.
-    /// If these would name too few hosts, further hosts replace the last repetitions.
-    pub(super) fn for_old_neighbour(&self, host: &NodeName, copies: usize) -> Vec<Peer> {
-        let mut needed = first_of_hosts(self.with_further(), self.me.name());
-        needed.retain(|peer| peer.name() != host);
-        needed.truncate(copies.saturating_sub(2));
-        let mut room = self.len_max.saturating_sub(1 + needed.len());
-        let mut entries = Vec::new();
-        for (rank, peer) in self.with_further().enumerate() {
-            if needed.contains(&peer) {
-                entries.push(peer.clone());
-            } else if room > 0 && rank < self.peers.len() {
-                room -= 1;
-                entries.push(peer.clone());
-            }
-        }
-        entries
-    }
-
     pub(super) fn head(&self) -> Option<&Peer> {
         self.peers.first()
     }

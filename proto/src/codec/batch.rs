@@ -1,22 +1,17 @@
-//! A frame of the kind [`kind::BATCH`] carries the requests of one turn from a gateway to one core of
-//! an owner, or the answers of one turn back. Its body is a row of whole frames, which are read in
-//! place. The instance in the request id of a batch of requests is the number of the owner's core.
+//! The requests of one turn from a gateway to one core of an owner travel as a [request batch](super::request_batch),
+//! and the answers of one turn come back in a frame of the kind [`kind::BATCH`]. Its body is a row of whole frames,
+//! which are read in place. The instance in the request id of a request batch is the number of the owner's core.
 //!
 //! A request with the flag [`FOLLOWS`] depends on the earlier requests of its slot in the batch. The
 //! owner refuses it unless it has carried out all of these.
 //!
-//! The flags in the header of a batch of requests tell the room for its long answers: 0 for no limit,
+//! The flags in the header of a request batch tell the room for its long answers: 0 for no limit,
 //! and otherwise one more than the number of whole 4 KiB.
-//!
-//! A node that takes request batches gets its requests in that shorter form, and answers them in batches.
 
 use super::encode::{begin_frame, end_frame};
 use super::{DecodeError, kind};
 use crate::frame::{Frame, Header};
 use crate::message::RequestId;
-
-/// The bit of `Hello::features` of a node that takes batches.
-pub const FEATURE_BATCHES: u64 = 1 << 19;
 
 /// The flag of a request that must not overtake the earlier ones of its slot in the batch.
 pub const FOLLOWS: u16 = 2;
@@ -88,14 +83,18 @@ const _: () = assert!(BYTES_MAX < super::TUNNEL_BYTES_MAX);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::message::Message;
+    use crate::message::{Late, Message};
 
     #[test]
     fn a_batch_has_whole_frames_and_no_other_batch() {
         let mut bytes = vec![0; 3];
         let start = begin(&mut bytes, RequestId(7));
         for number in [1, 2] {
-            crate::codec::encode(&mut bytes, RequestId(number), &Message::Late { at_ms: 5 });
+            crate::codec::encode(
+                &mut bytes,
+                RequestId(number),
+                &Message::Late(Late { at_ms: 5 }),
+            );
         }
         close(&mut bytes, start);
         let batch = Frame::split(&bytes[start..]).unwrap().unwrap();

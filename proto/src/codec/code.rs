@@ -1,7 +1,7 @@
 //! The single bytes that stand for roles, modes and reasons on the wire.
 //!
-//! A code never gets another meaning. An unknown code is the peer's fault, because a released
-//! version of the protocol gets no new codes.
+//! A code never gets another meaning. An unknown code is the peer's fault, because a kind
+//! of message gets no new codes.
 
 use crate::message::group::{CopyState, Progress};
 use crate::message::health::ClockState;

@@ -1,276 +1,137 @@
-//! Encodes and decodes the messages about the copies of a slot.
+//! The layouts of the messages about the copies of a slot. A body has the parts that its message needs, in this
+//! order. The kind of the frame names the first one:
+//!
+//! | part | kinds | bytes |
+//! |---|---|---|
+//! | a rank | `RankedAsk`, `RankedReply` | [`Rank::to_bytes`], and the kind of the rest |
+//! | names and types of records | `LabelledAsk`, `LabelledReply` | see [`labelled`] |
+//! | the owner's term | `AskInTerm` | `wire::OwnerTerm`, before a `CopiesAsk` |
+//! | the variant | `CopiesAsk`, `GroupAsk`, `CopiesReply`, `GroupReply` | the enum of that name in `wire` |
+//!
+//! The enums in `wire` cannot grow, so some messages have reserved numbers, which no other module knows:
+//!
+//! | message | form |
+//! |---|---|
+//! | `Ping`, `HasRoom`, `IsOverfull`, `InGroup` | a `Fetch` of no keys, whose request id has a reserved exchange id |
+//! | `Store` of a repair | a reserved number in place of the write's |
+//! | `CatchUp` without room | a reserved digest |
+//! | `Claim` that wants a rank | any rank before it |
 
-use rkyv::Archived;
+pub(super) mod records;
+mod request;
+mod response;
+pub(super) mod terms;
 
-use super::encode::append;
-use super::error::DecodeError;
-use super::group;
-use crate::key::Key;
-use crate::message::copies::{Ask, Copied, Entry, Reply};
-use crate::peer::NodeName;
-use crate::version::Version;
-use crate::wire;
+use super::body::Body;
+use super::labelled::{self, Label};
+use crate::label;
+use crate::message::copies::{Copied, NO_EXCHANGE, Request, Response};
+use crate::message::{Message, RequestId};
+use crate::rank::Rank;
 
-fn values_of(records: &[Copied]) -> Vec<u8> {
-    let values = records.iter().filter_map(|copied| copied.value.as_deref());
-    values.collect::<Vec<_>>().concat()
+/// The id under which a message travels.
+#[inline]
+pub(super) fn id_of(message: &Message<'_>, id: RequestId) -> RequestId {
+    let exchange = match message {
+        Message::Copies(request) => match **request {
+            Request::Ping => PING_EXCHANGE,
+            Request::HasRoom => ROOM_EXCHANGE,
+            Request::IsOverfull => OVERFULL_EXCHANGE,
+            Request::InGroup => GROUP_EXCHANGE,
+            _ => return id,
+        },
+        Message::CopiesResponse(Response::Pong) => PING_EXCHANGE,
+        Message::CopiesResponse(Response::Room(_)) => ROOM_EXCHANGE,
+        Message::CopiesResponse(Response::Overfull(_)) => OVERFULL_EXCHANGE,
+        _ => return id,
+    };
+    RequestId::of(id.core(), id.tag(), id.instance(), exchange)
 }
 
-pub(super) fn append_ask(out: &mut Vec<u8>, ask: &Ask) {
-    let values;
-    let ask = match ask {
-        Ask::InTerm(owner_term, ask) => {
-            append(out, &group::owner_term(owner_term));
-            return append_ask(out, ask);
+/// The rank and the labels of a message, which come before the rest of its body.
+struct Prefix<'m> {
+    rank: Option<Rank>,
+    records: &'m [Copied],
+    /// The kinds for a rank, for labels, and of the rest.
+    kinds: [u8; 3],
+}
+
+impl Prefix<'_> {
+    fn kind(&self) -> u8 {
+        let [ranked, ..] = self.kinds;
+        self.rank.map_or_else(|| self.kind_after_rank(), |_| ranked)
+    }
+
+    fn kind_after_rank(&self) -> u8 {
+        let [_, labelled, rest] = self.kinds;
+        if self.has_labels() { labelled } else { rest }
+    }
+
+    fn has_labels(&self) -> bool {
+        let has_label = |it: &Copied| label::is_needed(it.kind, it.name.is_some());
+        self.records.iter().any(has_label)
+    }
+
+    fn write(&self, out: &mut Vec<u8>) {
+        if let Some(rank) = self.rank {
+            out.extend(rank.to_bytes());
+            out.push(self.kind_after_rank());
         }
-        Ask::Group(ask) => return group::append_ask(out, ask),
-        Ask::Claim {
-            member,
-            clock,
-            at_ms,
-        } => wire::CopiesAsk::Claim {
-            member: *member,
-            clock: *clock,
-            at_ms: *at_ms,
-        },
-        Ask::Store {
-            member,
-            number,
-            records,
-        } => wire::CopiesAsk::Store {
-            member: *member,
-            number: *number,
-            records: {
-                values = values_of(records);
-                written(records, &values)
-            },
-        },
-        Ask::Compare {
-            member,
-            digest,
-            at_ms,
-        } => wire::CopiesAsk::Compare {
-            member: *member,
-            digest: *digest,
-            at_ms: *at_ms,
-        },
-        Ask::List { after, at_ms } => wire::CopiesAsk::List {
-            after: after.as_ref().map(|key| *key.as_bytes()),
-            at_ms: *at_ms,
-        },
-        Ask::Fetch { keys } => wire::CopiesAsk::Fetch {
-            keys: keys.iter().map(|key| *key.as_bytes()).collect(),
-        },
-        Ask::Remind => wire::CopiesAsk::Remind,
-        Ask::Spare {
-            digest,
-            at_ms,
-            is_gone,
-        } => wire::CopiesAsk::Spare {
-            digest: *digest,
-            at_ms: *at_ms,
-            is_gone: u8::from(*is_gone),
-        },
-    };
-    append(out, &ask);
-}
-
-pub(super) fn append_reply(out: &mut Vec<u8>, reply: &Reply) {
-    let values;
-    let reply = match reply {
-        Reply::Group(reply) => return group::append_reply(out, reply),
-        Reply::Held { digest, clock } => wire::CopiesReply::Held {
-            digest: *digest,
-            clock: *clock,
-        },
-        Reply::Follows { host } => wire::CopiesReply::Follows {
-            host: host.as_str(),
-        },
-        Reply::Elsewhere { host } => wire::CopiesReply::Elsewhere {
-            host: host.as_str(),
-        },
-        Reply::Stored { number } => wire::CopiesReply::Stored { number: *number },
-        Reply::Failed => wire::CopiesReply::Failed,
-        Reply::Compared { is_same } => wire::CopiesReply::Compared {
-            is_same: u8::from(*is_same),
-        },
-        Reply::Listed { entries, is_last } => wire::CopiesReply::Listed {
-            entries: entries.iter().map(entry).collect(),
-            is_last: u8::from(*is_last),
-        },
-        Reply::Release => wire::CopiesReply::Release,
-        Reply::Keep {
-            is_serving,
-            has_all,
-            are_level,
-        } => wire::CopiesReply::Keep {
-            is_serving: u8::from(*is_serving),
-            has_all: u8::from(*has_all),
-            are_level: u8::from(*are_level),
-        },
-        Reply::Fetched { records } => wire::CopiesReply::Fetched {
-            records: {
-                values = values_of(records);
-                written(records, &values)
-            },
-        },
-    };
-    append(out, &reply);
-}
-
-fn written<'a>(records: &[Copied], values: &'a [u8]) -> wire::Records<'a> {
-    let head = |copied: &Copied| wire::CopiedHead {
-        entry: entry(&copied.entry),
-        expiry_ms: copied.expiry_ms,
-        value_bytes: copied.value.as_ref().map_or(TOMBSTONE, |value| {
-            u32::try_from(value.len()).unwrap_or(TOMBSTONE)
-        }),
-    };
-    wire::Records {
-        heads: records.iter().map(head).collect(),
-        values,
+        if self.has_labels() {
+            let [.., rest] = self.kinds;
+            let labels = self.records.iter().map(|it| (it.kind, it.name.as_deref()));
+            labelled::write(out, rest, &Vec::from_iter(labels));
+        }
     }
 }
 
-#[inline]
-pub(super) fn entry(entry: &Entry) -> wire::CopiedEntry {
-    wire::CopiedEntry {
-        key: *entry.key.as_bytes(),
-        stamp: entry.version.stamp,
-        source: entry.version.source,
-        end_ms: entry.end_ms,
+/// Takes the rank off a body if that has the kind `ranked`.
+fn take_rank(body: &mut Body<'_, '_>, ranked: u8) -> Option<Option<Rank>> {
+    if body.kind != ranked {
+        return Some(None);
     }
+    let (rank, rest) = body.bytes.split_first_chunk()?;
+    let (kind, bytes) = rest.split_first()?;
+    (body.kind, body.bytes) = (*kind, bytes);
+    Rank::from_bytes(rank).map(Some)
 }
 
-/// The request that was read. `malformed` is the error for values that do not fit their lengths.
-pub(super) fn read_ask(
-    ask: &wire::ArchivedCopiesAsk<'_>,
-    malformed: DecodeError,
-) -> Result<Ask, DecodeError> {
-    use wire::ArchivedCopiesAsk as Read;
-    Ok(match ask {
-        Read::Claim {
-            member,
-            clock,
-            at_ms,
-        } => Ask::Claim {
-            member: member.to_native(),
-            clock: clock.to_native(),
-            at_ms: at_ms.to_native(),
-        },
-        Read::Store {
-            member,
-            number,
-            records,
-        } => Ask::Store {
-            member: member.to_native(),
-            number: number.to_native(),
-            records: read(records).ok_or(malformed)?,
-        },
-        Read::Compare {
-            member,
-            digest,
-            at_ms,
-        } => Ask::Compare {
-            member: member.to_native(),
-            digest: digest.to_native(),
-            at_ms: at_ms.to_native(),
-        },
-        Read::List { after, at_ms } => Ask::List {
-            after: after.as_ref().map(|key| Key::from_bytes(*key)),
-            at_ms: at_ms.to_native(),
-        },
-        Read::Fetch { keys } => Ask::Fetch {
-            keys: keys.iter().map(|key| Key::from_bytes(*key)).collect(),
-        },
-        Read::Remind => Ask::Remind,
-        Read::Spare {
-            digest,
-            at_ms,
-            is_gone,
-        } => Ask::Spare {
-            digest: digest.to_native(),
-            at_ms: at_ms.to_native(),
-            is_gone: *is_gone != 0,
-        },
-    })
-}
-
-/// The answer that was read. `malformed` is the error for values that do not fit their lengths.
-pub(super) fn read_reply(
-    reply: &wire::ArchivedCopiesReply<'_>,
-    malformed: DecodeError,
-) -> Result<Reply, DecodeError> {
-    use wire::ArchivedCopiesReply as Read;
-    Ok(match reply {
-        Read::Held { digest, clock } => Reply::Held {
-            digest: digest.to_native(),
-            clock: clock.to_native(),
-        },
-        Read::Follows { host } => Reply::Follows {
-            host: NodeName::parse(host)?,
-        },
-        Read::Elsewhere { host } => Reply::Elsewhere {
-            host: NodeName::parse(host)?,
-        },
-        Read::Stored { number } => Reply::Stored {
-            number: number.to_native(),
-        },
-        Read::Failed => Reply::Failed,
-        Read::Compared { is_same } => Reply::Compared {
-            is_same: *is_same != 0,
-        },
-        Read::Listed { entries, is_last } => Reply::Listed {
-            entries: entries.iter().map(read_entry).collect(),
-            is_last: *is_last != 0,
-        },
-        Read::Release => Reply::Release,
-        Read::Keep {
-            is_serving,
-            has_all,
-            are_level,
-        } => Reply::Keep {
-            is_serving: *is_serving != 0,
-            has_all: *has_all != 0,
-            are_level: *are_level != 0,
-        },
-        Read::Fetched { records } => Reply::Fetched {
-            records: read(records).ok_or(malformed)?,
-        },
-    })
-}
-
-/// The records, unless the lengths of their values do not add up.
-fn read(records: &Archived<wire::Records<'_>>) -> Option<Vec<Copied>> {
-    let mut values = &records.values[..];
-    let copied = records.heads.iter().map(|head| {
-        let value = match head.value_bytes.to_native() {
-            TOMBSTONE => None,
-            bytes => Some(values.split_off(..usize::try_from(bytes).ok()?)?.to_vec()),
-        };
-        Some(Copied {
-            kind: Default::default(),
-            entry: read_entry(&head.entry),
-            expiry_ms: head.expiry_ms.to_native(),
-            value,
-            name: None,
-        })
-    });
-    let copied = copied.collect::<Option<Vec<_>>>()?;
-    values.is_empty().then_some(copied)
-}
-
-#[inline]
-pub(super) fn read_entry(entry: &wire::ArchivedCopiedEntry) -> Entry {
-    Entry {
-        key: Key::from_bytes(entry.key),
-        version: Version {
-            stamp: entry.stamp.to_native(),
-            source: entry.source.to_native(),
-        },
-        end_ms: entry.end_ms.to_native(),
+/// Takes the labels off a body if that has the kind `labelled`. It then has to have some.
+fn take_labels<'a>(body: &mut Body<'_, 'a>, labelled: u8) -> Option<Vec<Label<'a>>> {
+    if body.kind != labelled {
+        return Some(Vec::new());
     }
+    let labels;
+    (labels, *body) = labelled::read(body)?;
+    let is_needed = |(kind, name): &Label<'_>| label::is_needed(*kind, name.is_some());
+    labels.iter().any(is_needed).then_some(labels)
 }
 
-/// The length of the value in a tombstone.
-pub(super) const TOMBSTONE: u32 = u32::MAX;
+/// Gives each record its label, unless the message has none.
+fn put_labels(records: &mut [Copied], labels: Vec<Label<'_>>) -> Option<()> {
+    if !labels.is_empty() && labels.len() != records.len() {
+        return None;
+    }
+    for (record, (kind, name)) in records.iter_mut().zip(labels) {
+        if label::is_needed(kind, name.is_some()) {
+            record.value.as_ref()?;
+            record.kind = kind;
+        }
+        if let Some(name) = name {
+            record.name = Some(labelled::checked(name, &record.entry.key)?.to_vec());
+        }
+    }
+    Some(())
+}
+
+/// The number of a write, unless it is that of a repair.
+fn write_of(number: u64) -> Option<u64> {
+    (number != REPAIR).then_some(number)
+}
+
+const PING_EXCHANGE: u32 = NO_EXCHANGE - 2;
+const ROOM_EXCHANGE: u32 = NO_EXCHANGE - 4;
+const OVERFULL_EXCHANGE: u32 = NO_EXCHANGE - 6;
+const GROUP_EXCHANGE: u32 = NO_EXCHANGE - 8;
+/// The number of a `Store` with the records of a repair.
+const REPAIR: u64 = 0;

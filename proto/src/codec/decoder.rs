@@ -7,14 +7,15 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{DecodeError, decode, ranked};
+use super::body::Body;
+use super::{DecodeError, kind};
+use crate::frame::Header;
 use crate::id::Id;
 use crate::message::{JoinAnswer, Message, NextHopAnswer};
 use crate::peer::{NodeName, Peer, RingParams};
-use crate::rank::Rank;
 use crate::wire::ArchivedPeer;
 
-/// Gives the same results as [`super::decode()`] and [`super::decode_ranked`].
+/// Gives the same results as [`super::decode()`] .
 #[derive(Debug)]
 pub struct Decoder {
     /// An id is valid only under the parameters with which it was verified.
@@ -38,18 +39,9 @@ impl Decoder {
         }
     }
 
-    /// Reads the body of a frame of `kind`.
-    pub fn decode<'a>(&self, kind: u8, body: &'a [u8]) -> Result<Message<'a>, DecodeError> {
-        decode::decode_with(&self.params, Some(self), kind, body)
-    }
-
-    /// Reads the body of a frame with a rank.
-    pub fn decode_ranked<'a>(
-        &self,
-        kind: u8,
-        body: &'a [u8],
-    ) -> Result<(Rank, Message<'a>), DecodeError> {
-        ranked::split_ranked(kind, body, |kind, body| self.decode(kind, body))
+    /// Reads the body of a frame.
+    pub fn decode<'a>(&self, header: &Header, body: &'a [u8]) -> Result<Message<'a>, DecodeError> {
+        kind::read_body(&Body::new(&self.params, Some(self), header, body))
     }
 
     /// Takes back a message that has been handled, so that the next one can use the memory of its list.
@@ -124,9 +116,16 @@ const GROUPS_MAX: usize = 512;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::codec::{encode, kind};
+    use crate::codec::encode;
     use crate::frame::HEADER_BYTES;
     use crate::message::{Neighbours, RequestId};
+
+    const HEADER: Header = Header {
+        kind: kind::NEIGHBOURS,
+        flags: 0,
+        request: RequestId(0),
+        body_len: 0,
+    };
 
     fn decoder() -> Decoder {
         Decoder::new(RingParams {
@@ -160,16 +159,12 @@ mod tests {
     fn known_members_make_no_changed_message_valid() {
         let decoder = decoder();
         let body = neighbours(&decoder, 1);
-        decoder.recycle(decoder.decode(kind::NEIGHBOURS, &body).unwrap());
+        decoder.recycle(decoder.decode(&HEADER, &body).unwrap());
         for bit in 0..body.len() * 8 {
             let mut changed = body.clone();
             changed[bit / 8] ^= 1 << (bit % 8);
-            let expected = decode::decode(&decoder.params, kind::NEIGHBOURS, &changed);
-            assert_eq!(
-                decoder.decode(kind::NEIGHBOURS, &changed),
-                expected,
-                "bit {bit}"
-            );
+            let expected = crate::codec::decode(&decoder.params, &HEADER, &changed);
+            assert_eq!(decoder.decode(&HEADER, &changed), expected, "bit {bit}");
         }
     }
 
@@ -178,7 +173,7 @@ mod tests {
     fn a_message_about_known_members_takes_no_new_memory() {
         let decoder = decoder();
         let body = neighbours(&decoder, 1);
-        let decode = || match decoder.decode(kind::NEIGHBOURS, &body) {
+        let decode = || match decoder.decode(&HEADER, &body) {
             Ok(Message::Neighbours(neighbours)) => neighbours,
             other => panic!("{other:?}"),
         };
@@ -203,7 +198,7 @@ mod tests {
         let decoder = decoder();
         for port in 1..PEERS_MAX / 3 {
             decoder
-                .decode(kind::NEIGHBOURS, &neighbours(&decoder, port))
+                .decode(&HEADER, &neighbours(&decoder, port))
                 .unwrap();
         }
         assert_eq!(decoder.peers.borrow().len(), PEERS_MAX);

@@ -1,6 +1,6 @@
 //! A *request batch* is a row of requests for one core, which share their sender and their time. It has the same
 //! bytes between the cores of a node as in a frame of the kind [`kind::REQUEST_BATCH`]. Such a frame has the
-//! header, the limits and the answers of a [`batch`].
+//! header, the limits and the answers of a [`super::batch`].
 //!
 //! ```text
 //! bytes  field of an entry, little-endian
@@ -19,17 +19,12 @@
 
 use super::code::Code;
 use super::encode::begin_frame;
-use super::{DecodeError, batch, kind, labelled};
-use crate::frame::Frame;
+use super::{DecodeError, kind, labelled};
 use crate::key::{KEY_BYTES, Key};
 use crate::label;
-use crate::message::{Action, Change, Expiry, Message, Request, RequestId};
-use crate::peer::RingParams;
+use crate::message::{Action, Change, Expiry, Request, RequestId};
 use crate::slot::Slot;
 use crate::version::{Version, WriteId};
-
-/// The bit of `Hello::features` of a node that takes request batches.
-pub const FEATURE_REQUEST_BATCHES: u64 = 1 << 27;
 
 /// The length of the shortest entry.
 pub const HEAD_BYTES: usize = 16 + KEY_BYTES;
@@ -40,11 +35,15 @@ const CHANGE_BYTES: usize = WRITE_BYTES + 28;
 /// A request in a request batch, which is read in place.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry<'a> {
+    /// The request id, or the ticket of a server.
     pub id: RequestId,
     /// The slot that the sender claims: see [`is_consistent`].
     pub slot: Slot,
+    /// The kind that the request would have as a frame.
     pub kind: u8,
+    /// Flags, such as [`super::batch::FOLLOWS`].
     pub flags: u16,
+    /// The key of the request.
     pub key: Key,
     rest: &'a [u8],
 }
@@ -107,15 +106,6 @@ pub fn entries(mut bytes: &[u8]) -> impl Iterator<Item = Entry<'_>> {
     std::iter::from_fn(move || Entry::take(&mut bytes))
 }
 
-/// The ids of the requests in the body of a request batch or of an older [`batch`].
-#[must_use]
-pub fn ids(kind: u8, body: &[u8]) -> Vec<RequestId> {
-    match kind {
-        kind::REQUEST_BATCH => entries(body).map(|it| it.id).collect(),
-        _ => Vec::from_iter(batch::frames(body).flatten().map(|it| it.header.request)),
-    }
-}
-
 /// Whether the slot and the name in a peer's request are those of its key.
 #[inline]
 #[must_use]
@@ -124,7 +114,7 @@ pub fn is_consistent(request: &Request<&[u8]>) -> bool {
     request.slot == Some(request.key.slot()) && request.name.is_none_or(is_name)
 }
 
-/// Appends the header of a request batch, which [`batch::close`] completes.
+/// Appends the header of a request batch, which [`super::batch::close`] completes.
 pub fn begin(out: &mut Vec<u8>, id: RequestId) {
     begin_frame(out, kind::REQUEST_BATCH, 0, id);
 }
@@ -167,32 +157,6 @@ pub fn append(out: &mut Vec<u8>, id: RequestId, flags: u16, request: &Request<&[
         append_change(out, change);
     }
     out.extend_from_slice(value);
-}
-
-/// The request batch with the requests in the body of an older [`batch`].
-pub fn from_batch(params: &RingParams, body: &[u8]) -> Result<Vec<u8>, DecodeError> {
-    let mut run = Vec::with_capacity(body.len());
-    for frame in batch::frames(body) {
-        let (header, part) = frame.map(|it| (it.header, it.body))?;
-        match super::decode(params, header.kind, part)? {
-            Message::Request(request) => append(&mut run, header.request, header.flags, &request),
-            _ => return Err(batch::malformed(body)),
-        }
-    }
-    Ok(run)
-}
-
-/// Appends a whole frame of a request batch as an older [`batch`], with other ids.
-pub fn append_as_batch(out: &mut Vec<u8>, frame: &[u8], id: impl Fn(RequestId) -> RequestId) {
-    let Ok(Some(Frame { header, body, .. })) = Frame::split(frame) else {
-        unreachable!("the caller has encoded a run");
-    };
-    let start = begin_frame(out, kind::BATCH, header.flags, header.request);
-    for entry in entries(body) {
-        let request = entry.request().expect("the caller has encoded it");
-        super::encode_flagged(out, entry.flags, id(entry.id), &Message::Request(request));
-    }
-    batch::close(out, start);
 }
 
 /// The error for a request batch with this body.
@@ -247,6 +211,7 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::codec::batch;
     use crate::message::{Condition, Edit, Returned};
 
     fn requests() -> Vec<Request<&'static [u8]>> {
@@ -281,11 +246,11 @@ mod tests {
     #[test]
     fn an_entry_is_read_as_it_was_written_and_never_in_part() {
         for request in requests() {
-            let mut run = Vec::new();
-            append(&mut run, RequestId(77), batch::FOLLOWS, &request);
-            assert!((0..run.len()).all(|len| entries(&run[..len]).next().is_none()));
-            run.extend_from_within(..);
-            let read = Vec::from_iter(entries(&run).map(|it| (it.id, it.flags, it.request())));
+            let mut bytes = Vec::new();
+            append(&mut bytes, RequestId(77), batch::FOLLOWS, &request);
+            assert!((0..bytes.len()).all(|len| entries(&bytes[..len]).next().is_none()));
+            bytes.extend_from_within(..);
+            let read = Vec::from_iter(entries(&bytes).map(|it| (it.id, it.flags, it.request())));
             assert_eq!(read, [(RequestId(77), batch::FOLLOWS, Some(request)); 2]);
             assert!(is_consistent(&request));
         }
@@ -293,12 +258,12 @@ mod tests {
 
     #[test]
     fn a_put_has_the_documented_bytes() {
-        let (key, mut run) = (Key::from_name("foo"), Vec::new());
+        let (key, mut bytes) = (Key::from_name("foo"), Vec::new());
         let mut put = Request::put(key, 9, &b"v"[..]);
         put.set_write_id(WriteId(5));
-        append(&mut run, RequestId(7), batch::FOLLOWS, &put);
+        append(&mut bytes, RequestId(7), batch::FOLLOWS, &put);
         let head = b"\x07\0\0\0\0\0\0\0\x96\x2f\x20\x02\x11\0\0\0";
         let rest = b"\x05\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0v";
-        assert_eq!(run, [&head[..], key.as_bytes(), rest].concat());
+        assert_eq!(bytes, [&head[..], key.as_bytes(), rest].concat());
     }
 }

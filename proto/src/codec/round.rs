@@ -1,52 +1,99 @@
-//! Encodes and decodes the messages of a round. All integers are little-endian.
+//! The layouts of the messages that confirm reads. All integers are little-endian.
 //!
 //! ```text
 //! RoundProbe    8 round | 8 tie | 8 epoch | 1 flags
 //! RoundAnswer   the same | 1 core | 1 number of cores | a bit for each slot, up to the last one of the set
 //! flags         1: the epoch is valid, 2: a promise is wanted or made, 4: the set follows
+//! Probes        8 round | for each slot: 2 number, 8 counter and 8 tie of the term
+//! Confirmed     8 round | any number of slots in 2 bytes each, which the receiver ignores
 //! ```
 
-use super::encode::{begin_frame, end_frame};
-use super::{DecodeError, kind};
-use crate::message::RequestId;
-use crate::message::round::{RoundAnswer, RoundProbe};
-use crate::slot::SlotSet;
+use super::DecodeError;
+use super::body::{Body, Layout};
+use crate::membership::Term;
+use crate::message::round::{Confirmed, Probes, RoundAnswer, RoundProbe};
+use crate::slot::{Slot, SlotSet};
 
-/// Appends the frame of a probe.
-pub fn encode_probe(out: &mut Vec<u8>, request: RequestId, probe: &RoundProbe) {
-    let start = begin_frame(out, kind::ROUND_PROBE, 0, request);
-    write_head(out, probe, 0);
-    end_frame(out, start);
-}
+impl Layout<'_> for RoundProbe {
+    fn write(&self, out: &mut Vec<u8>) {
+        write_head(out, self, 0);
+    }
 
-/// Reads the body of a frame of the kind [`kind::ROUND_PROBE`].
-pub fn decode_probe(body: &[u8]) -> Result<RoundProbe, DecodeError> {
-    match read_head(body) {
-        Some((probe, 0, [])) => Ok(probe),
-        _ => Err(DecodeError::malformed(kind::ROUND_PROBE, body)),
+    fn read(body: &Body<'_, '_>) -> Result<Self, DecodeError> {
+        match read_head(body.bytes) {
+            Some((probe, 0, [])) => Ok(probe),
+            _ => Err(body.malformed()),
+        }
     }
 }
 
-/// Appends the frame of an answer.
-pub fn encode_answer(out: &mut Vec<u8>, request: RequestId, answer: &RoundAnswer) {
-    let start = begin_frame(out, kind::ROUND_ANSWER, 0, request);
-    let head = RoundProbe {
-        round: answer.round,
-        tie: answer.tie,
-        epoch: answer.epoch,
-        wants_promise: answer.has_promised,
-    };
-    write_head(out, &head, answer.slots.as_ref().map_or(0, |_| HAS_SET));
-    out.extend([answer.core, answer.cores]);
-    if let Some(slots) = &answer.slots {
-        slots.write_bits(out);
+impl Layout<'_> for RoundAnswer {
+    fn write(&self, out: &mut Vec<u8>) {
+        let head = RoundProbe {
+            round: self.round,
+            tie: self.tie,
+            epoch: self.epoch,
+            wants_promise: self.has_promised,
+        };
+        write_head(out, &head, self.slots.as_ref().map_or(0, |_| HAS_SET));
+        out.extend([self.core, self.cores]);
+        if let Some(slots) = &self.slots {
+            slots.write_bits(out);
+        }
     }
-    end_frame(out, start);
+
+    fn read(body: &Body<'_, '_>) -> Result<Self, DecodeError> {
+        read_answer(body.bytes).ok_or_else(|| body.malformed())
+    }
 }
 
-/// Reads the body of a frame of the kind [`kind::ROUND_ANSWER`].
-pub fn decode_answer(body: &[u8]) -> Result<RoundAnswer, DecodeError> {
-    read_answer(body).ok_or_else(|| DecodeError::malformed(kind::ROUND_ANSWER, body))
+impl Layout<'_> for Probes {
+    fn write(&self, out: &mut Vec<u8>) {
+        out.extend(self.round.to_le_bytes());
+        for (slot, term) in &self.slots {
+            out.extend(slot.number().to_le_bytes());
+            out.extend(term.counter.to_le_bytes());
+            out.extend(term.tie.to_le_bytes());
+        }
+    }
+
+    fn read(body: &Body<'_, '_>) -> Result<Self, DecodeError> {
+        let (round, items) = read_items::<18>(body)?;
+        let slots = items.iter().map(|&[low, high, term @ ..]| {
+            let term = u128::from_le_bytes(term);
+            let (counter, tie) = (term as u64, (term >> 64) as u64);
+            (
+                Slot::new(u16::from_le_bytes([low, high])),
+                Term { counter, tie },
+            )
+        });
+        let slots = slots.collect();
+        Ok(Self { round, slots })
+    }
+}
+
+impl Layout<'_> for Confirmed {
+    fn write(&self, out: &mut Vec<u8>) {
+        out.extend(self.round.to_le_bytes());
+    }
+
+    fn read(body: &Body<'_, '_>) -> Result<Self, DecodeError> {
+        read_items::<2>(body).map(|(round, _)| Self { round })
+    }
+}
+
+/// The round, and the items after it.
+fn read_items<'a, const N: usize>(
+    body: &Body<'_, 'a>,
+) -> Result<(u64, &'a [[u8; N]]), DecodeError> {
+    match body
+        .bytes
+        .split_first_chunk()
+        .map(|(round, rest)| (round, rest.as_chunks()))
+    {
+        Some((round, (items, []))) => Ok((u64::from_le_bytes(*round), items)),
+        _ => Err(body.malformed()),
+    }
 }
 
 fn read_answer(body: &[u8]) -> Option<RoundAnswer> {
@@ -97,8 +144,6 @@ const HAS_SET: u8 = 4;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frame::HEADER_BYTES;
-    use crate::slot::{SLOTS, Slot};
 
     const ANSWER: RoundAnswer = RoundAnswer {
         round: 1,
@@ -111,32 +156,9 @@ mod tests {
     };
 
     fn body_of(answer: &RoundAnswer) -> Vec<u8> {
-        let mut frame = Vec::new();
-        encode_answer(&mut frame, RequestId(7), answer);
-        frame.split_off(HEADER_BYTES)
-    }
-
-    #[test]
-    fn probes_and_answers_are_read_as_they_were_written() {
-        for (epoch, wants_promise) in [(None, true), (Some(0), false)] {
-            let (probe, mut frame) = (
-                RoundProbe {
-                    round: u64::MAX,
-                    tie: 9,
-                    epoch,
-                    wants_promise,
-                },
-                Vec::new(),
-            );
-            encode_probe(&mut frame, RequestId(7), &probe);
-            assert_eq!(decode_probe(&frame[HEADER_BYTES..]).unwrap(), probe);
-            assert!(decode_probe(&frame[HEADER_BYTES + 1..]).is_err());
-        }
-        for numbers in [None, Some(&[][..]), Some(&[0, 9, 64]), Some(&[SLOTS - 1])] {
-            let slots = numbers.map(|it| it.iter().copied().map(Slot::new).collect());
-            let answer = RoundAnswer { slots, ..ANSWER };
-            assert_eq!(decode_answer(&body_of(&answer)).unwrap(), answer);
-        }
+        let mut body = Vec::new();
+        answer.write(&mut body);
+        body
     }
 
     #[test]
@@ -152,7 +174,7 @@ mod tests {
             ..ANSWER
         });
         for body in [too_long, no_such_core, empty, Vec::new()] {
-            assert!(decode_answer(&body).is_err());
+            assert!(read_answer(&body).is_none());
         }
     }
 }

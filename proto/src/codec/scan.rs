@@ -1,17 +1,66 @@
-//! Encodes and decodes the pages of a scan.
+//! The layouts of a scan and of its pages.
 
+use super::DecodeError;
+use super::body::{Body, Layout};
+use super::encode::append;
 use crate::key::{KEY_BYTES, Key};
-use crate::message::scan::{Listed, Page, Rank, Tally};
+use crate::label::Kind;
+use crate::limits::PATTERN_BYTES_MAX;
+use crate::message::scan::{Listed, Page, Rank, Scan, Tally};
 use crate::slot::Slot;
 use crate::wire;
 
+impl Layout<'_> for Scan {
+    fn write(&self, out: &mut Vec<u8>) {
+        let scan = wire::Scan {
+            from: self.from.0,
+            until: self.until.0,
+            count: self.count,
+            pattern: &self.pattern,
+            database: self.database,
+            kind: self.kind.map(|it| it as u8),
+        };
+        append(out, &scan);
+    }
+
+    fn read(body: &Body<'_, '_>) -> Result<Self, DecodeError> {
+        let scan = body.root::<wire::ArchivedScan<'_>>()?;
+        let (from, until) = (Rank(scan.from.to_native()), Rank(scan.until.to_native()));
+        if from >= until || until > Rank::END || scan.pattern.len() > PATTERN_BYTES_MAX {
+            return Err(body.malformed());
+        }
+        Ok(Self {
+            from,
+            until,
+            count: scan.count.to_native(),
+            pattern: scan.pattern.to_vec(),
+            database: scan.database,
+            kind: scan
+                .kind
+                .as_ref()
+                .map(|it| Kind::from_byte(*it).ok_or_else(|| body.malformed()))
+                .transpose()?,
+        })
+    }
+}
+
+impl Layout<'_> for Page {
+    fn write(&self, out: &mut Vec<u8>) {
+        append(out, &page(self, &names_of(self)));
+    }
+
+    fn read(body: &Body<'_, '_>) -> Result<Self, DecodeError> {
+        read_page(body.root()?).ok_or_else(|| body.malformed())
+    }
+}
+
 /// The names of a page, one after the other.
-pub(super) fn names_of(page: &Page) -> Vec<u8> {
+fn names_of(page: &Page) -> Vec<u8> {
     let names = page.names.iter().map(|(_, name)| name.bytes());
     names.collect::<Vec<_>>().concat()
 }
 
-pub(super) fn page<'a>(page: &Page, names: &'a [u8]) -> wire::Page<'a> {
+fn page<'a>(page: &Page, names: &'a [u8]) -> wire::Page<'a> {
     let slots = page.slots.iter().map(|(slot, tally)| wire::SlotTally {
         slot: slot.number(),
         values: tally.values,
@@ -33,7 +82,7 @@ pub(super) fn page<'a>(page: &Page, names: &'a [u8]) -> wire::Page<'a> {
 }
 
 /// The page, unless the lengths of its names do not add up.
-pub(super) fn read_page(page: &wire::ArchivedPage<'_>) -> Option<Page> {
+fn read_page(page: &wire::ArchivedPage<'_>) -> Option<Page> {
     let slots = page.slots.iter().map(|it| {
         let (values, expiring) = (it.values.to_native(), it.expiring.to_native());
         (Slot::new(it.slot.to_native()), Tally { values, expiring })

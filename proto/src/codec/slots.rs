@@ -94,7 +94,7 @@ const BODY_BYTES_MAX: usize = 1_024;
 mod tests {
     use super::*;
     use crate::message::Message;
-    use crate::message::copies::{Ask, Reply};
+    use crate::message::copies::{Request, Response};
 
     #[test]
     fn joined_messages_keep_their_order_and_equal_ones_share_a_body() {
@@ -102,10 +102,10 @@ mod tests {
         for slot in 0..300 {
             let message = match slot {
                 200 => Message::Ping,
-                201.. => Message::CopiesReply(Reply::Stored {
-                    number: slot.into(),
+                201.. => Message::CopiesResponse(Response::Stored {
+                    write: Some(slot.into()),
                 }),
-                _ => Message::CopiesAsk(Ask::Remind),
+                _ => Message::Copies(Box::new(Request::Remind)),
             };
             crate::codec::encode(&mut bytes, RequestId::of(0, 5, slot, 1), &message);
         }

@@ -1,4 +1,4 @@
-//! Encodes and decodes streams of writes. Their records are read in place.
+//! The layouts of streams of writes, whose records are read in place, and of the messages beside them.
 //!
 //! ```text
 //! Append   records | `wire::Span`
@@ -14,16 +14,17 @@ use rkyv::rancor::Failure;
 use rkyv::ser::allocator::SubAllocator;
 use rkyv::ser::writer::Buffer;
 
-use super::copies::{TOMBSTONE, entry, read_entry};
+use super::body::{Body, Layout};
+use super::copies::records::{TOMBSTONE, entry, read_entry};
+use super::copies::terms::{owner_term, read_owner_term};
 use super::encode::append;
-use super::group::{owner_term, read_owner_term};
 use super::{DecodeError, kind, labelled};
 use crate::frame::{HEADER_BYTES, Header};
 use crate::key::Key;
 use crate::label::Kind;
 use crate::limits::{LONG_FRAME_BODY_BYTES_MAX, LONG_VALUE_BYTES_MAX};
 use crate::message::RequestId;
-use crate::message::stream::{Append, Span, Streamed};
+use crate::message::stream::{Ack, Evict, Span, Streamed};
 use crate::rank::Rank;
 use crate::slot::Slot;
 use crate::{label, wire};
@@ -31,8 +32,8 @@ use crate::{label, wire};
 /// The frame of an `Append` that is being filled.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct AppendFrame {
-    pub(super) span: Span,
-    pub(super) bytes: Vec<u8>,
+    span: Span,
+    bytes: Vec<u8>,
     is_ranked: bool,
 }
 
@@ -78,7 +79,7 @@ impl AppendFrame {
     }
 
     #[inline]
-    pub(super) fn push_rank(&mut self, before: Option<Rank>) {
+    fn push_rank(&mut self, before: Option<Rank>) {
         if self.is_ranked {
             let mut bytes = [0; RANK_BYTES];
             if let (Some(before), [position @ .., reliance]) = (before, &mut bytes) {
@@ -129,7 +130,7 @@ impl Streamed<'_> {
     pub fn head(&self) -> [u8; HEAD_BYTES] {
         let head = wire::StreamedHead {
             slot: self.slot.number(),
-            member: self.member,
+            vnode: self.vnode,
             owner_term: self.owner_term.as_ref().map(owner_term),
             has_label: label::is_needed(self.kind, self.name.is_some()),
             is_continued: self.is_continued,
@@ -150,7 +151,7 @@ impl Streamed<'_> {
     }
 
     #[inline]
-    pub(super) fn encode_label(&self, out: &mut Vec<u8>) {
+    fn encode_label(&self, out: &mut Vec<u8>) {
         if label::is_needed(self.kind, self.name.is_some()) {
             let name = self.name.unwrap_or_default();
             out.extend(label::head(self.kind, name));
@@ -159,7 +160,7 @@ impl Streamed<'_> {
     }
 }
 
-pub(super) const fn span(
+const fn span(
     Span {
         stream,
         first,
@@ -173,7 +174,7 @@ pub(super) const fn span(
     }
 }
 
-pub(super) const fn read_span(span: &wire::ArchivedSpan) -> Span {
+const fn read_span(span: &wire::ArchivedSpan) -> Span {
     Span {
         stream: span.stream.to_native(),
         first: span.first.to_native(),
@@ -183,12 +184,10 @@ pub(super) const fn read_span(span: &wire::ArchivedSpan) -> Span {
 
 /// Checks the body of an `Append` or a `RankedAppend`, and finds its records.
 pub fn split_append(kind: u8, body: &[u8]) -> Result<(Span, Vec<Appended<'_>>), DecodeError> {
-    let (append, records) = read_append(body, kind == kind::RANKED_APPEND)
-        .ok_or_else(|| DecodeError::malformed(kind, body))?;
-    Ok((append.span, records))
+    read_append(body, kind == kind::RANKED_APPEND).ok_or(DecodeError::malformed(kind, body))
 }
 
-pub(super) fn read_append(body: &[u8], is_ranked: bool) -> Option<(Append<'_>, Vec<Appended<'_>>)> {
+fn read_append(body: &[u8], is_ranked: bool) -> Option<(Span, Vec<Appended<'_>>)> {
     let (bytes, span) = body.split_last_chunk::<SPAN_BYTES>()?;
     let span = read_span(access::<_, Failure>(span).ok()?);
     let count =
@@ -202,14 +201,7 @@ pub(super) fn read_append(body: &[u8], is_ranked: bool) -> Option<(Append<'_>, V
         }
         records.push(record);
     }
-    rest.is_empty().then_some((
-        Append {
-            span,
-            bytes,
-            is_ranked,
-        },
-        records,
-    ))
+    rest.is_empty().then_some((span, records))
 }
 
 /// A valid record in the frame of a stream.
@@ -223,11 +215,13 @@ pub struct Appended<'a> {
 }
 
 impl<'a> Appended<'a> {
+    /// The slot that the sender names.
     #[inline]
     pub const fn slot(&self) -> Slot {
         Slot::new(self.head.slot.to_native())
     }
 
+    /// The key of the record.
     #[inline]
     pub fn key(&self) -> Key {
         read_entry(&self.head.record.entry).key
@@ -246,7 +240,7 @@ impl<'a> Appended<'a> {
         let owner_term = head.owner_term.as_ref().map(read_owner_term);
         let record = Streamed {
             slot: self.slot(),
-            member: head.member.to_native(),
+            vnode: head.vnode.to_native(),
             owner_term,
             entry: read_entry(&head.record.entry),
             expiry_ms: head.record.expiry_ms.to_native(),
@@ -262,7 +256,7 @@ impl<'a> Appended<'a> {
     }
 
     #[inline(always)]
-    pub(super) fn split_off(rest: &mut &'a [u8], is_ranked: bool) -> Option<Self> {
+    fn split_off(rest: &mut &'a [u8], is_ranked: bool) -> Option<Self> {
         let rank @ &[.., reliance] = match is_ranked {
             true => rest.split_off(..RANK_BYTES)?.try_into().ok()?,
             false => &[0; RANK_BYTES],
@@ -288,6 +282,57 @@ impl<'a> Appended<'a> {
             name,
             kind,
         })
+    }
+}
+
+impl Layout<'_> for Ack {
+    fn write(&self, out: &mut Vec<u8>) {
+        let (span, is_stored) = (span(self.span), self.is_stored);
+        append(out, &wire::Ack { span, is_stored });
+    }
+
+    fn read(body: &Body<'_, '_>) -> Result<Self, DecodeError> {
+        let ack = body.fixed::<wire::ArchivedAck>()?;
+        let (span, is_stored) = (read_span(&ack.span), ack.is_stored);
+        Ok(Self { span, is_stored })
+    }
+}
+
+impl Layout<'_> for Evict {
+    fn write(&self, out: &mut Vec<u8>) {
+        let Self {
+            bytes,
+            cores,
+            is_urgent,
+        } = *self;
+        append(
+            out,
+            &wire::Evict {
+                bytes,
+                cores,
+                is_urgent,
+            },
+        );
+    }
+
+    fn read(body: &Body<'_, '_>) -> Result<Self, DecodeError> {
+        let evict = body.fixed::<wire::ArchivedEvict>()?;
+        Ok(Self {
+            bytes: evict.bytes.to_native(),
+            cores: evict.cores.max(1),
+            is_urgent: evict.is_urgent,
+        })
+    }
+}
+
+/// The message of a broker in `Push`.
+impl<'a> Layout<'a> for &'a [u8] {
+    fn write(&self, out: &mut Vec<u8>) {
+        append(out, &wire::Push { bytes: self });
+    }
+
+    fn read(body: &Body<'_, 'a>) -> Result<Self, DecodeError> {
+        Ok(&body.root::<wire::ArchivedPush<'_>>()?.bytes)
     }
 }
 

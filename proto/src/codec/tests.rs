@@ -1,10 +1,9 @@
 //! Golden bytes, round trips and hostile bytes for every message.
 //! The golden bytes are those of `golden.txt`; hostile ones are cut or changed from good ones.
 
-mod format_3;
-mod group;
-mod ranked;
-mod stream;
+mod copies;
+mod in_place;
+mod status;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -16,7 +15,8 @@ use crate::frame::{HEADER_BYTES, Header};
 use crate::id::Id;
 use crate::key::Key;
 use crate::limits::{PEERS_IN_MESSAGE_MAX, REASON_BYTES_MAX, VALUE_BYTES_MAX};
-use crate::message::copies::{Ask, Copied, Entry, Reply};
+use crate::membership::Term;
+use crate::message::stream::{Ack, Span};
 use crate::message::*;
 use crate::peer::{NodeName, Peer, RingParams};
 use crate::version::{Version, WriteId};
@@ -50,6 +50,18 @@ fn hello() -> Hello {
         features: 0x0102_0304_0506_0708,
     }
 }
+
+const ID: RequestId = RequestId(0x0807_0605_0403_0201);
+const NAME: &[u8] = b"a name that is longer than 32 bytes";
+const LAST_TERM: Term = Term {
+    counter: 7,
+    tie: u64::MAX - 1,
+};
+const SPAN: Span = Span {
+    stream: 10,
+    first: 11,
+    count: 2,
+};
 
 const ROUTE: Route = Route {
     rpcs: 3,
@@ -190,81 +202,6 @@ fn answers() -> Vec<Message<'static>> {
     answers.map(Message::Answer).to_vec()
 }
 
-fn copies() -> Vec<Message<'static>> {
-    let entry = Entry {
-        key: Key::from_name("golden"),
-        version: VERSION,
-        end_ms: 1_800_000_000_000,
-    };
-    let copied = |value: Option<&[u8]>| Copied {
-        kind: Default::default(),
-        entry,
-        expiry_ms: 5,
-        value: value.map(<[u8]>::to_vec),
-        name: None,
-    };
-    let records = vec![copied(Some(b"a value")), copied(None), copied(Some(b""))];
-    let (member, digest, at_ms) = (7, 0x0102_0304, 1_700_000_000_000);
-    let (clock, number) = (VERSION.stamp, 9);
-    let asks = [
-        Ask::Claim {
-            member,
-            clock,
-            at_ms,
-        },
-        Ask::Store {
-            member,
-            number,
-            records: records.clone(),
-        },
-        Ask::Compare {
-            member,
-            digest,
-            at_ms,
-        },
-        Ask::List {
-            after: Some(entry.key),
-            at_ms,
-        },
-        Ask::Fetch {
-            keys: vec![entry.key; 2],
-        },
-        Ask::Remind,
-        Ask::Spare {
-            digest,
-            at_ms,
-            is_gone: true,
-        },
-    ];
-    let host = peer(7501, 0).name().clone();
-    let entries = vec![entry; 2];
-    let replies = [
-        Reply::Held { digest, clock },
-        Reply::Follows { host: host.clone() },
-        Reply::Elsewhere { host },
-        Reply::Stored { number },
-        Reply::Failed,
-        Reply::Compared { is_same: true },
-        Reply::Listed {
-            entries,
-            is_last: true,
-        },
-        Reply::Release,
-        Reply::Keep {
-            is_serving: true,
-            has_all: true,
-            are_level: false,
-        },
-        Reply::Fetched { records },
-    ];
-    let asks = asks.map(Message::CopiesAsk).into_iter();
-    let mut messages: Vec<_> = asks.chain(replies.map(Message::CopiesReply)).collect();
-    messages.push(Message::Leaving);
-    messages.push(Message::GetSummary);
-    messages.push(Message::Summary(Box::new(summary())));
-    messages
-}
-
 fn summary() -> Summary {
     Summary {
         cores: 4,
@@ -296,18 +233,24 @@ fn samples() -> Vec<Message<'static>> {
     samples.extend(requests());
     samples.extend([
         Message::NotOwner,
-        Message::Late { at_ms: 5 },
+        Message::Late(Late { at_ms: 5 }),
         Message::Lookup(Lookup {
             target: Id::from_bytes([0xa5; 32]),
             mode: LookupMode::Traced,
         }),
     ]);
     samples.extend(answers());
-    samples.extend(copies());
-    samples.extend(format_3::samples());
-    samples.extend(group::samples());
-    samples.extend(stream::samples());
+    samples.extend(copies::samples());
+    samples.extend(status::samples());
     samples.extend([
+        Message::Request(Request::put(Key::from_name(NAME), 7, &b"value"[..]).named(NAME)),
+        Message::Leaving,
+        Message::GetSummary,
+        Message::Summary(Box::new(summary())),
+        Message::Ack(Ack {
+            span: SPAN,
+            is_stored: true,
+        }),
         Message::Push(b"message"),
         Message::Evict(crate::message::stream::Evict {
             bytes: 7,
@@ -325,32 +268,48 @@ fn samples() -> Vec<Message<'static>> {
 }
 
 fn encoded(message: &Message<'_>) -> Vec<u8> {
-    let mut out = Vec::new();
-    encode(&mut out, RequestId(0x0807_0605_0403_0201), message);
-    out
+    frame(ID, message)
+}
+
+fn read(kind: u8, body: &[u8]) -> Result<Message<'_>, DecodeError> {
+    let header = Header {
+        kind,
+        flags: 0,
+        request: ID,
+        body_len: body.len() as u32,
+    };
+    decode(&params(), &header, body)
 }
 
 fn decoded(frame: &[u8]) -> Result<Message<'_>, DecodeError> {
     let frame = Frame::split(frame).unwrap().unwrap();
-    decode(&params(), frame.header.kind, frame.body)
+    decode(&params(), &frame.header, frame.body)
 }
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The bytes of every message are a promise to other versions of this program: when this test
-/// fails, the change needs new kinds (or a new protocol version), not new golden bytes.
+/// `golden.txt` has the frames of version 0.4.0, with which this program shares rings. When this test fails, the change
+/// needs new kinds, and no new golden bytes.
 #[test]
 fn golden_bytes_are_kept() {
-    let line = |message: &Message<'_>| {
-        let frame = encoded(message);
+    let frames = samples()
+        .into_iter()
+        .map(|it| encoded(&it))
+        .chain(in_place::samples());
+    let lines = Vec::from_iter(frames.map(|frame| {
         let (header, body) = frame.split_at(HEADER_BYTES);
-        let name = kind::name(kind::of(message));
-        format!("{name} {} {}\n", hex(header), hex(body))
-    };
-    let lines: String = samples().iter().map(line).collect();
-    assert_eq!(lines, include_str!("golden.txt"), "now:\n{lines}");
+        format!("{} {} {}", kind::name(header[3]), hex(header), hex(body))
+    }));
+    let golden = Vec::from_iter(include_str!("golden.txt").lines());
+    for line in &lines {
+        assert!(
+            golden.contains(&line.as_str()),
+            "this frame is new:\n{line}"
+        );
+    }
+    assert_eq!(lines.len(), golden.len(), "each frame has a sample");
 }
 
 #[test]
@@ -369,12 +328,17 @@ fn every_truncation_is_refused() {
         }
         let body = &frame[HEADER_BYTES..];
         for len in 0..body.len() {
-            let short = decode(&params(), kind::of(&message), &body[..len]);
-            // The beginning of a list of records may look like a shorter message. A receiver never
+            let short = read(kind::of(&message), &body[..len]);
+            // The beginning of a list may look like a shorter message. A receiver never
             // sees it alone, because the frame's header tells the length.
             let is_listed = matches!(
                 message,
-                Message::CopiesAsk(_) | Message::CopiesReply(_) | Message::Page(_)
+                Message::Copies(_)
+                    | Message::CopiesResponse(_)
+                    | Message::Page(_)
+                    | Message::Probes(_)
+                    | Message::RoundAnswer(_)
+                    | Message::Tunnel(_)
             );
             let is_refused = match short {
                 Ok(short) => is_listed && short != message,
@@ -394,7 +358,7 @@ fn no_single_changed_byte_panics() {
                 let mut frame = frame.clone();
                 frame[at] ^= change;
                 if let Ok(Some(frame)) = Frame::split(&frame) {
-                    let _ = decode(&params(), frame.header.kind, frame.body);
+                    let _ = decode(&params(), &frame.header, frame.body);
                 }
             }
         }
@@ -491,36 +455,29 @@ fn clients_may_send_only_their_own_requests() {
 }
 
 #[test]
-fn kinds_are_distinct() {
-    // A request with names has one kind, with or without a term.
-    let is_twin = |it: &&Message<'_>| {
-        kind::of(it) == kind::LABELLED_ASK && kind::unlabelled(it) == kind::ASK_IN_TERM
-    };
-    let mut kinds: Vec<u8> = samples()
-        .iter()
-        .filter(|it| !is_twin(it))
-        .map(kind::of)
-        .collect();
-    kinds.dedup();
-    let count = kinds.len();
-    kinds.sort_unstable();
-    kinds.dedup();
-    assert_eq!((count, kinds.len()), (55, 55));
+fn every_kind_has_a_sample_and_no_other_one_is_read() {
+    let messages = Vec::from_iter(samples().iter().map(kind::of));
+    let in_place = in_place::samples().map(|frame| frame[3]);
     for kind in 0..=255 {
-        let known = kind::name(kind) != kind::name(0);
-        assert_eq!(
-            known,
-            kinds.contains(&kind)
-                || (kind::REPORT..=kind::ROUND_ANSWER).contains(&kind)
-                || kind == kind::REQUEST_BATCH,
-            "kind {kind}"
-        );
-        let unknown = Err(DecodeError::UnknownKind { kind });
-        assert_eq!(
-            decode(&params(), kind, &[]) == unknown,
-            !kinds.contains(&kind) && kind != kind::RANKED_APPEND,
-            "kind {kind}"
-        );
+        let has_sample =
+            messages.contains(&kind) || in_place.contains(&kind) || kind == kind::CHUNK;
+        assert_eq!(kind::name(kind) != kind::name(0), has_sample, "kind {kind}");
+        let is_unknown = read(kind, &[]) == Err(DecodeError::UnknownKind { kind });
+        assert_eq!(is_unknown, !messages.contains(&kind), "kind {kind}");
+    }
+}
+
+#[test]
+fn the_name_of_another_key_is_refused() {
+    let request = Request::put(Key::from_name(&NAME[1..]), 0, NAME).named(NAME);
+    assert!(decoded(&encoded(&Message::Request(request))).is_err());
+}
+
+#[test]
+fn a_ring_of_format_2_sends_no_labels() {
+    for mut message in samples() {
+        message.remove_names();
+        assert!(!kind::is_labelled(kind::of(&message)), "{message:?}");
     }
 }
 
@@ -528,11 +485,15 @@ fn kinds_are_distinct() {
 fn a_buffer_of_frames_is_split() {
     let mut buffer = Vec::new();
     for (request, message) in (0..).zip(samples()) {
-        encode(&mut buffer, RequestId(request), &message);
+        encode(&mut buffer, RequestId::of(0, 0, request, 0), &message);
     }
     let whole: Vec<_> = frames(&buffer).map(Result::unwrap).collect();
     assert_eq!(whole.len(), samples().len());
-    assert!((0..).zip(&whole).all(|(i, f)| f.header.request.0 == i));
+    assert!(
+        (0..)
+            .zip(&whole)
+            .all(|(i, f)| f.header.request.instance() == i)
+    );
     assert_eq!(frames(&buffer[..buffer.len() - 1]).count(), whole.len() - 1);
     assert!(frames(b"GET / HTTP/1.1").next().unwrap().is_err());
 }
@@ -683,7 +644,7 @@ proptest! {
 
     #[test]
     fn arbitrary_bodies_never_panic(kind: u8, body in vec(any::<u8>(), 0..400)) {
-        let _ = decode(&params(), kind, &body);
+        let _ = read(kind, &body);
     }
 
     /// Small numbers make offsets and lengths that point somewhere: nastier than noise.
@@ -692,7 +653,7 @@ proptest! {
         kind in 0u8..70,
         body in vec(prop_oneof![Just(0u8), Just(1), Just(0xff), 0u8..100], 0..300),
     ) {
-        let _ = decode(&params(), kind, &body);
+        let _ = read(kind, &body);
     }
 
     #[test]

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use super::error::role_name;
 use crate::copy_rules::CopyRules;
+use crate::features;
 use crate::frame::PROTOCOL_VERSION;
 use crate::identity::{self, IdentityError};
 use crate::limits::VALUE_BYTES_MAX;
-use crate::message::level::FEATURE_FORMAT_5;
 use crate::message::{Hello, Role};
 use crate::peer::RingParams;
 use crate::tls::{Expiry, LinkPems, TlsSetup, Trust};
@@ -53,7 +53,7 @@ impl LinkConfig {
                 value_max: VALUE_BYTES_MAX as u32,
             },
             copies: CopyRules::default(),
-            features: FEATURE_FORMAT_5,
+            features: features::LONG_VALUES,
         };
         as_configured("role", role_name(hello.role), role_name(Role::Client))?;
         Self::new(pems, hello)

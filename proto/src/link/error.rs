@@ -65,6 +65,9 @@ pub enum LinkError {
         /// The peer's ring.
         theirs: String,
     },
+    /// The peer is a node of a version before 0.4.0.
+    #[error("the peer runs a version before 0.4.0: {OLD_NODE_REMEDY}")]
+    OldNode,
     /// The peer's ring has the same name but other parameters.
     #[error("the peer's ring has {what} {theirs}, ours has {ours}: all nodes need the same")]
     OtherParams {
@@ -193,6 +196,7 @@ impl LinkError {
             Self::OtherParams { what, ours, theirs } => {
                 format!("your {what} is {theirs}, this ring has {ours}: all nodes need the same")
             }
+            Self::OldNode => format!("you run a version before 0.4.0: {OLD_NODE_REMEDY}"),
             Self::OtherMinority { ours, .. } => minority_refusal(ours),
             Self::OtherFounding(error) => error.reversed().to_string(),
             Self::OtherRouting { ours, theirs } => format!(
@@ -221,6 +225,9 @@ impl LinkError {
         Some(text)
     }
 }
+
+const OLD_NODE_REMEDY: &str =
+    "update all hosts to 0.4.0 first, or stop them all and start this version on each";
 
 /// The reason that a node with this `minority` gives. The dialler recognises it by its text,
 /// which is also that of version 0.4.0.

@@ -4,10 +4,9 @@ use rustls::CommonState;
 
 use super::error::role_name;
 use super::{LinkError, Side, server_name};
+use crate::features;
 use crate::founding_id::Told;
 use crate::identity::{self, CertIdentity};
-use crate::kademlia::FEATURE_KADEMLIA;
-use crate::message::level::FEATURE_MAJORITY;
 use crate::message::{Hello, Role};
 use crate::tls::{ALPN, is_for_host};
 
@@ -65,6 +64,9 @@ pub(super) fn check(
     if theirs.role == Role::Client || ours.role == Role::Client {
         return Ok(());
     }
+    if theirs.features & features::REQUIRED != features::REQUIRED {
+        return Err(LinkError::OldNode);
+    }
     let (our, their) = (&ours.params, &theirs.params);
     let (own, other) = (our.virtual_nodes_max, their.virtual_nodes_max);
     for (what, ours, theirs) in [
@@ -76,7 +78,7 @@ pub(super) fn check(
             return Err(LinkError::OtherParams { what, ours, theirs });
         }
     }
-    let routing = |hello: &Hello| match hello.features & FEATURE_KADEMLIA {
+    let routing = |hello: &Hello| match hello.features & features::KADEMLIA {
         0 => "chord",
         _ => "kademlia",
     };
@@ -86,7 +88,7 @@ pub(super) fn check(
             theirs: routing(theirs),
         });
     }
-    let [ours, theirs] = [ours, theirs].map(|hello| match hello.features & FEATURE_MAJORITY {
+    let [ours, theirs] = [ours, theirs].map(|hello| match hello.features & features::MAJORITY {
         0 => "serve",
         _ => "refuse",
     });

@@ -100,7 +100,7 @@ impl Link {
                 self.inbox.pass(header);
                 continue;
             }
-            let message = codec::decode(&self.config.hello.params, header.kind, frame.body)?;
+            let message = codec::decode(&self.config.hello.params, &header, frame.body)?;
             match message {
                 Message::Hello(hello) => {
                     // Frames may wait before a second Hello, so it is cut out from among them.

@@ -29,7 +29,7 @@ fn hello(name: &str, role: Role) -> Hello {
         name: NodeName::parse(name).unwrap(),
         params: params(),
         copies: CopyRules::default(),
-        features: 0,
+        features: crate::features::REQUIRED,
     }
 }
 

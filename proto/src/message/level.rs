@@ -1,56 +1,41 @@
-//! The level of a ring: whether its nodes may write format 3.
+//! The levels of a ring: whether its nodes may write the formats 3, 4 and 5.
 //!
-//! An old node can become the server of any slot, and would drop the fields that it does not know.
-//! So the whole ring changes its level at once, and refuses old nodes from then on.
-//!
-//! A ring with `minority = refuse` has a second level, the *rank level*. It has the same steps for
-//! format 4, whose copies have ranks. There, an old node is one that knows only format 3.
-//!
-//! Every ring with an authority has a third one, the *delta level*, for format 5: deltas, sets, sorted
-//! sets, flush tombstones and the databases from 16 on.
+//! A format changes how all hosts keep their copies, and a data folder cannot go back. So the whole ring switches at
+//! once, when it is founded or upgraded. Each format has a level of its own, with the same steps.
 
 use crate::peer::NodeName;
 
-/// The bit of `Hello::features` of a node that knows format 3 and its messages.
-pub const FEATURE_FORMAT_3: u64 = 1;
-
-/// The bit of `Hello::features` of a node with `minority = refuse`. Nodes that differ in it refuse
-/// each other.
-pub const FEATURE_MAJORITY: u64 = 2;
-
-/// Whether a node with these features may evict values that have no lifetime. Two bits tell its `eviction`.
-#[must_use]
-pub const fn evicts_all_keys(features: u64) -> bool {
-    (features >> 3) & 3 == 1
+/// A format that has a level.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Format {
+    /// Names of keys, memberships, and databases.
+    #[default]
+    Names = 3,
+    /// Ranks, in a ring with an authority and `minority = refuse`.
+    Ranks = 4,
+    /// Deltas, sets, flush tombstones, and the databases from 16 on, in a ring with an authority.
+    Deltas = 5,
 }
 
-/// The bit of `Hello::features` of a node that knows format 4 and its messages.
-pub const FEATURE_FORMAT_4: u64 = 1 << 18;
+impl Format {
+    /// The order in which their levels are told.
+    pub const ALL: [Self; 3] = [Self::Ranks, Self::Deltas, Self::Names];
+}
 
-/// The bit of a node that confirms its reads with a majority in format 4. It is only for reports.
-pub const FEATURE_CONFIRMED_READS: u64 = 1 << 21;
-
-/// The bit of a node that knows format 5, and of a client that takes values above 1 MiB.
-pub const FEATURE_FORMAT_5: u64 = 1 << 22;
-
-/// The bit with which a node tells a client that its ring has never had data of format 1.
-pub const FEATURE_NO_FORMAT_1: u64 = 1 << 40;
-
-/// The format level of its ring, as a node knows it. It only ever rises.
+/// The level of a format in its ring, as a node knows it. It only ever rises.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum FormatLevel {
     /// The node is new, and has not met a ring yet.
     #[default]
     Joining,
-    /// The node has founded a ring and has met no other node. It writes format 3, but gives way to
-    /// an old node.
+    /// The node has founded a ring and has met no other node. It writes the format, but gives way to a ring without it.
     Founding,
-    /// The ring was founded with format 3, and refuses old nodes. Its hosts may be those of an older
-    /// ring that have lost their data, so it gives way to that ring instead of upgrading it.
+    /// The ring was founded with the format. Its hosts may be those of a ring without it that have lost their data, so
+    /// it gives way to that ring instead of upgrading it.
     New,
-    /// The ring writes format 2, and admits old nodes.
+    /// The ring has data folders of an earlier format, and keeps that one.
     Compatible,
-    /// An operator has upgraded the ring. It writes format 3, and refuses old nodes.
+    /// An operator has upgraded the ring, or the format of a new ring has become final.
     Upgraded,
 }
 
@@ -64,17 +49,17 @@ impl FormatLevel {
         }
     }
 
-    /// Whether new records may have format 3.
+    /// Whether new records may have the format.
     #[inline]
     #[must_use]
-    pub const fn writes_format_3(self) -> bool {
-        matches!(self, Self::Founding) || self.refuses_old()
+    pub const fn writes_format(self) -> bool {
+        matches!(self, Self::Founding) || self.is_agreed()
     }
 
-    /// Whether messages may have names, because old nodes are refused.
+    /// Whether the ring has agreed on the format, so that messages may have it.
     #[inline]
     #[must_use]
-    pub const fn refuses_old(self) -> bool {
+    pub const fn is_agreed(self) -> bool {
         matches!(self, Self::New | Self::Upgraded)
     }
 }
@@ -82,8 +67,10 @@ impl FormatLevel {
 /// A node tells its level. It is the request and the answer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LevelReport {
+    /// The format.
+    pub format: Format,
     /// The sender's level.
     pub level: FormatLevel,
-    /// In an answer: hosts that the sender could not reach when it last tried.
+    /// In an answer about format 3: hosts that the sender could not reach when it last tried.
     pub lost: Vec<NodeName>,
 }

@@ -1,19 +1,8 @@
 //! The messages with which nodes find out whether a host is down, and reach it through a third one.
-//!
-//! They are no variants of [`super::Message`], because programs match that enum without a wildcard.
 
 use std::time::Duration;
 
 use crate::peer::NodeName;
-
-/// The bit of `Hello::features` of a node that takes rumours, tunnels and sets of slots.
-pub const FEATURE_PEERS: u64 = 1 << 17;
-
-/// The bit of a node that takes [`Finding::OnProbation`].
-pub const FEATURE_PROBATION: u64 = 1 << 28;
-
-/// The bit of a node whose shards share its memory, so that it can keep the copies of a shard above its equal part.
-pub const FEATURE_LOANS: u64 = 1 << 30;
 
 /// News about a host. It is the request and the answer.
 #[derive(Clone, PartialEq, Eq, Debug)]

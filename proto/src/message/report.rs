@@ -1,16 +1,8 @@
 //! The report of a node about itself and the hosts that it knows. It is the request and the answer.
-//!
-//! It is no variant of [`super::Message`], because programs match that enum without a wildcard.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::peer::NodeName;
-
-/// The bit of `Hello::features` of a node that takes reports.
-pub const FEATURE_REPORTS: u64 = 1 << 16;
-
-/// The bit of a node that takes answers with [`Vitals::is_disk_hung`].
-pub const FEATURE_HANG_REPORTS: u64 = 1 << 23;
 
 /// The report of one node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -1,13 +1,8 @@
 //! Rounds: a core asks a core of a peer which slots still have its terms there, before it gives answers
-//! for which it has written nothing. Peers without [`FEATURE_ROUNDS`] get [`super::probe::Probes`].
+//! for which it has written nothing.
 
-use crate::slot::SlotSet;
-
-/// The node answers a [`RoundProbe`].
-pub const FEATURE_ROUNDS: u64 = 1 << 24;
-
-/// The node has `reads = leased`. This bit only describes it.
-pub const FEATURE_LEASED_READS: u64 = 1 << 25;
+use crate::membership::Term;
+use crate::slot::{Slot, SlotSet};
 
 /// The question of an owner. It is answered from memory.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -39,4 +34,21 @@ pub struct RoundAnswer {
     pub slots: Option<SlotSet>,
     /// Whether the core has made the promise.
     pub has_promised: bool,
+}
+
+/// An owner asks for the terms of the slots that a [`RoundAnswer`] has lacked. Each later term comes as
+/// [`super::copies::Response::Outdated`], and [`Confirmed`] follows.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Probes {
+    /// The sender's present round.
+    pub round: u64,
+    /// The slots, each with the term in which the sender serves it.
+    pub slots: Vec<(Slot, Term)>,
+}
+
+/// The end of the answers to [`Probes`]. It shows that the host is alive, and confirms no read.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Confirmed {
+    /// The round of the probes.
+    pub round: u64,
 }

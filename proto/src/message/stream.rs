@@ -6,40 +6,6 @@ use super::group::OwnerTerm;
 use crate::label::Kind;
 use crate::slot::Slot;
 
-/// The bits of `Hello::features` of a node that takes streams, and has so many cores.
-#[must_use]
-pub const fn feature_streams(cores: u8) -> u64 {
-    (cores as u64) << CORES_SHIFT
-}
-
-/// The number of streams that a node with these features takes from a core: one for each of its own
-/// cores, or none.
-#[must_use]
-pub const fn streams_of(features: u64) -> u8 {
-    (features >> CORES_SHIFT) as u8
-}
-
-/// The bit of `Hello::features` of a node that moves a client's link to the core that the client names, and
-/// has room for a link to each core.
-pub(crate) const FEATURE_SHARD_LINKS: u64 = 1 << 29;
-
-/// The number of a node's cores, if it invites a client to dial each of them.
-#[must_use]
-pub fn offered_shards(features: u64) -> Option<u8> {
-    Some(streams_of(features)).filter(|it| *it > 0 && features & FEATURE_SHARD_LINKS != 0)
-}
-
-/// The bits of `Hello::features` that name the core which dials, or the one that a client wants.
-pub(crate) const fn feature_core(core: u8) -> u64 {
-    (core.wrapping_add(1) as u64) << DIALLER_SHIFT
-}
-
-/// The core that has dialled with these features, if they name it.
-#[must_use]
-pub const fn dialling_core(features: u64) -> Option<u8> {
-    ((features >> DIALLER_SHIFT) as u8).checked_sub(1)
-}
-
 /// Consecutive records of a stream.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Span {
@@ -49,17 +15,6 @@ pub struct Span {
     pub first: u64,
     /// The number of records.
     pub count: u32,
-}
-
-/// Store these records. Answered by [`Ack`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Append<'a> {
-    /// Their place in the stream.
-    pub span: Span,
-    /// The encoded records, which are valid.
-    pub(crate) bytes: &'a [u8],
-    /// Whether each record names the rank before it.
-    pub(crate) is_ranked: bool,
 }
 
 /// The outcome of some records. It says nothing about the records before them.
@@ -88,7 +43,7 @@ pub struct Streamed<'a> {
     /// The slot of its key.
     pub slot: Slot,
     /// The sender's virtual node that is nearest to the slot.
-    pub member: u16,
+    pub vnode: u16,
     /// The owner's term, if the ring keeps memberships.
     pub owner_term: Option<OwnerTerm>,
     /// Its key, version and end.
@@ -127,6 +82,3 @@ impl Ack {
         count.inspect(|count| self.span.count = *count).is_some()
     }
 }
-
-const CORES_SHIFT: u32 = 32;
-const DIALLER_SHIFT: u32 = 56;

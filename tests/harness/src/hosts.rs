@@ -6,7 +6,6 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use proto::message::Role;
-use proto::message::level::FEATURE_FORMAT_5;
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -136,9 +135,7 @@ impl Hosts {
     pub fn native(&self, host: usize) -> Native {
         let (ring, name) = (&self.plans[host].ring, self.plans[host].name());
         let pems = self.authority.issue(&Subject::client(ring, &name));
-        let mut own = Own::new(pems, ring, &name, Role::Client);
-        // It takes long values.
-        own.hello.features |= FEATURE_FORMAT_5;
+        let own = Own::new(pems, ring, &name, Role::Client);
         let address = name.as_str().parse().expect("an address");
         Native::dial(address, &own, Some(&name)).expect("the node accepts the client")
     }

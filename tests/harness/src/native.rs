@@ -10,6 +10,7 @@ use std::time::Duration;
 use chordite_client::connection::{Connection, ConnectionError};
 use proto::codec;
 use proto::copy_rules::CopyRules;
+use proto::features;
 use proto::link::{Link, LinkConfig};
 use proto::message::{Hello, Message, RequestId, Role};
 use proto::peer::{NodeName, RingParams};
@@ -41,11 +42,7 @@ impl Own {
     pub fn new(pems: Pems, ring: &str, name: &NodeName, role: Role) -> Self {
         let is_kademlia = role == Role::Node
             && std::env::var("CHORDITE_ROUTING").is_ok_and(|it| it == "kademlia");
-        let routing = if is_kademlia {
-            proto::kademlia::FEATURE_KADEMLIA
-        } else {
-            0
-        };
+        let routing = if is_kademlia { features::KADEMLIA } else { 0 };
         let params = circle::params(ring);
         Self {
             pems,
@@ -54,7 +51,7 @@ impl Own {
                 name: name.clone(),
                 params,
                 copies: CopyRules::default(),
-                features: proto::message::level::FEATURE_FORMAT_3 | routing,
+                features: features::REQUIRED | routing,
             },
         }
     }

@@ -117,7 +117,7 @@ impl RawTls {
         };
         let params = circle::params("any");
         let refuse = codec::frames(&self.plain).flatten().find_map(|frame| {
-            match codec::decode(&params, frame.header.kind, frame.body) {
+            match codec::decode(&params, &frame.header, frame.body) {
                 Ok(Message::Refuse(refuse)) => Some(refuse.reason),
                 _ => None,
             }

@@ -7,10 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::codec;
+use proto::features;
 use proto::frame::Frame;
 use proto::link::{Link, LinkConfig, LinkPems};
-use proto::message::level::evicts_all_keys;
-use proto::message::stream::offered_shards;
 use proto::message::{
     self, Action, Change, Condition, Edit, Expiry, Failed, FailureCode, Lookup, LookupMode,
     Message, RequestId,
@@ -107,7 +106,7 @@ impl Setup for NativeSetup {
     }
 
     fn shards(&self, target: &Target) -> Result<Option<u8>, Fault> {
-        Ok(Native::features(self, target, Call::dial(target)?)?.and_then(offered_shards))
+        Ok(Native::features(self, target, Call::dial(target)?)?.and_then(features::offered_shards))
     }
 
     fn hosts(&self, target: &Target, call: Call) -> Result<Vec<HostOfSlots>, Fault> {
@@ -129,7 +128,7 @@ impl Setup for NativeSetup {
             denies_eviction: false,
             mode: features.map(RingMode::from_features),
             kept_for: features
-                .is_some_and(evicts_all_keys)
+                .is_some_and(features::evicts_all_keys)
                 .then_some(Duration::ZERO),
         })
     }
@@ -244,7 +243,7 @@ impl Native {
 
 fn answer(params: &RingParams, frame: &Frame<'_>, each: OnAnswer<'_>) -> Result<(), Fault> {
     let id = Some(frame.header.request.0);
-    let message = codec::decode(params, frame.header.kind, frame.body)
+    let message = codec::decode(params, &frame.header, frame.body)
         .map_err(|error| Fault::Violation(error.to_string()))?;
     let Message::Answer(answer) = &message else {
         let what = "a message that answers no request of a client";

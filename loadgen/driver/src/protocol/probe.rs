@@ -223,7 +223,7 @@ impl Line {
             return Ok(());
         };
         while let Some(frame) = self.link.poll_frame() {
-            match codec::decode(&params, frame.header.kind, frame.body).map_err(io::Error::other)? {
+            match codec::decode(&params, &frame.header, frame.body).map_err(io::Error::other)? {
                 Message::Answer(answer) => {
                     news.note(self.awaited.take(), &answer);
                     self.is_member = Some(

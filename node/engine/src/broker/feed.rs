@@ -46,8 +46,6 @@ struct Received {
     stalled_since: Option<Duration>,
     /// When a broker last took a request.
     renewed_at: Option<Duration>,
-    /// Whether that broker heeds reports. One of an older release does not.
-    is_paced: bool,
 }
 
 impl Feed {
@@ -85,24 +83,19 @@ impl Feed {
         bytes
     }
 
-    /// Lets the publishers of these topics wait, and no others. Returns false if the broker cannot
-    /// be told so.
+    /// Lets the publishers of these topics wait, and no others. Returns false if the topics are too many
+    /// to tell the broker.
     pub fn hold<'a>(&mut self, topics: impl IntoIterator<Item = &'a Topic>) -> bool {
         let mut held = Vec::new();
         for topic in topics {
             bulks::extend(&mut held, [topic.as_bytes()]);
-            if held.len() > HELD_BYTES_MAX || !self.is_paced() {
+            if held.len() > HELD_BYTES_MAX {
                 return false;
             }
         }
         self.is_held_reported &= held == self.held;
         self.held = held;
         true
-    }
-
-    /// A broker that has not answered yet is expected to be of this release.
-    const fn is_paced(&self) -> bool {
-        self.received.is_paced || self.received.renewed_at.is_none()
     }
 
     /// Whether the next request should not wait for its usual time, because publishers may wait for it.
@@ -146,7 +139,6 @@ impl Feed {
         }) = answer
         {
             self.received.renewed_at = Some(now);
-            self.received.is_paced = !count.is_empty();
             self.received.expect(bulks::number(count), now);
         } else if self.lease.is_new()
             && (self.received.renewed_at.is_some() || self.received.pushes_known > 0)

@@ -19,7 +19,7 @@ pub(super) struct Granted {
     pub(super) token: u64,
     pub(super) until: Duration,
     pub(super) topics: Topics<u64>,
-    /// `None` for the watchers of a key, and for a core of an older release.
+    /// `None` for the watchers of a key.
     pub(super) flow: Option<Flow>,
     /// Whether the link to its host has ended since the latest request. The next push would be lost.
     pub(super) is_cut: bool,
@@ -143,7 +143,7 @@ impl<'a> LeaseRequest<'a> {
         })
     }
 
-    /// The watchers of a key, and the cores of an older release, send no report.
+    /// The watchers of a key send no report.
     pub(super) fn has_report(&self) -> bool {
         self.changes.clone().count() % 2 == 1
     }

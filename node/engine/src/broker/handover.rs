@@ -1,7 +1,11 @@
 //! The leases that a broker passes on at the end of its term, so that their subscribers stay connected.
 //!
 //! The broker cannot tell which host will follow it, so it sends them to all likely ones. They travel as
-//! pushes, in parts. An older release ignores these, because no client has a topic with their sign.
+//! pushes, in parts. The first byte of a topic, its *sign*, tells channels, patterns and keys apart. The parts have a sign
+//! of their own, so they reach no client.
+//!
+//! The *hub* is the reserved key whose owner is the broker of all channels. A *lease* here is the broker's record of the
+//! subscriptions of one core, which ends unless that core renews it. It has nothing to do with the leases of reads.
 //!
 //! ```text
 //! part   sign, term, index, whether it is the last, then entries

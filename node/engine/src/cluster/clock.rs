@@ -125,12 +125,6 @@ impl RingClock {
         );
     }
 
-    /// A peer is too old to tell its time.
-    pub(crate) fn handle_old(&mut self, peer: &NodeName, now: Duration) {
-        self.votes.excuse(peer);
-        self.decide(now);
-    }
-
     /// Takes the answer to the question with this number.
     pub(crate) fn handle_answer(
         &mut self,

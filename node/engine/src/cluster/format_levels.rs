@@ -9,11 +9,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use proto::limits::PEERS_IN_MESSAGE_MAX;
-use proto::message::level::{FormatLevel, LevelReport};
+use proto::message::level::{Format, FormatLevel, LevelReport};
 use proto::peer::NodeName;
 use thiserror::Error;
-
-use super::formats::Format;
 
 /// The format levels of a node and its peers.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -28,8 +26,6 @@ pub struct FormatLevels {
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct PeerLevel {
-    /// Its last Hello lacked the format.
-    is_old: bool,
     /// The last link to it has ended.
     is_lost: bool,
     /// Its answer since it was last asked.
@@ -44,19 +40,9 @@ pub(crate) enum LevelOutput {
     Ask(NodeName),
 }
 
-/// An old node wants a link to an upgraded ring (the operator's fault).
-#[derive(Clone, PartialEq, Eq, Debug, Error)]
-#[error(
-    "the ring is upgraded to format {1}, and {0} runs an older version: install the new one there"
-)]
-pub struct TooOld(NodeName, u8);
-
 /// Why a ring cannot be upgraded now.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Obstacle {
-    /// A host does not know the format.
-    #[error("{0} runs an older version: install the new one there")]
-    Old(NodeName),
     /// A host of the ring has not told its level.
     #[error("{0} does not answer")]
     Silent(NodeName),
@@ -93,7 +79,6 @@ impl FormatLevels {
         let mut lost: Vec<_> = self.peers.keys().chain(expected).cloned().collect();
         for host in others {
             match self.peers.get(host).and_then(|peer| peer.answer.as_ref()) {
-                _ if self.is_old(host) => found.push(Obstacle::Old(host.clone())),
                 Some(answer) => lost.extend_from_slice(&answer.lost),
                 None => found.push(Obstacle::Silent(host.clone())),
             }
@@ -113,12 +98,6 @@ impl FormatLevels {
         }
     }
 
-    /// Whether a peer must not get the messages of the format.
-    #[must_use]
-    pub fn is_old(&self, host: &NodeName) -> bool {
-        self.own < FormatLevel::Upgraded && self.peers.get(host).is_some_and(|peer| peer.is_old)
-    }
-
     /// The answer to a peer that has told its level.
     pub(crate) fn report(&self) -> LevelReport {
         let lost = self.peers.iter().filter(|(_, peer)| peer.is_lost);
@@ -126,32 +105,17 @@ impl FormatLevels {
             .map(|(host, _)| host.clone())
             .take(PEERS_IN_MESSAGE_MAX);
         LevelReport {
+            format: self.format,
             level: self.own,
             lost: lost.collect(),
         }
     }
 
-    pub(crate) fn handle_hello(
-        &mut self,
-        host: &NodeName,
-        features: u64,
-        is_dialled: bool,
-    ) -> Result<(), TooOld> {
-        let is_old = features & self.format.feature() == 0;
-        if is_old && (self.own.refuses_old() || self.is_open) {
-            return Err(TooOld(host.clone(), self.format as u8));
-        }
-        // Only a dialled link surely leads to the node: `chordite doctor` dials with its name too.
-        if is_dialled {
-            let peer = self.peer(host);
-            (peer.is_old, peer.is_lost) = (is_old, false);
-        }
-        if is_old {
-            self.raise(FormatLevel::Compatible);
-        } else if is_dialled {
-            self.outputs.push_back(LevelOutput::Ask(host.clone()));
-        }
-        Ok(())
+    /// A path to a peer is up that this core has dialled. Only that surely leads to the node, because `chordite doctor`
+    /// dials with its name too.
+    pub(crate) fn handle_link(&mut self, host: &NodeName) {
+        self.peer(host).is_lost = false;
+        self.outputs.push_back(LevelOutput::Ask(host.clone()));
     }
 
     /// A peer has told its level.
@@ -179,7 +143,7 @@ impl FormatLevels {
     pub(crate) fn handle_up(&mut self, host: &NodeName) {
         let peer = self.peer(host);
         peer.is_lost = false;
-        if !peer.is_old && peer.answer.is_none() {
+        if peer.answer.is_none() {
             self.outputs.push_back(LevelOutput::Ask(host.clone()));
         }
     }
@@ -197,7 +161,7 @@ impl FormatLevels {
     pub(crate) fn ask_all(&mut self) {
         for (host, peer) in &mut self.peers {
             peer.answer = None;
-            if !peer.is_old && !peer.is_lost {
+            if !peer.is_lost {
                 self.outputs.push_back(LevelOutput::Ask(host.clone()));
             }
         }
@@ -220,7 +184,6 @@ const PEERS_MAX: usize = 4_096;
 
 #[cfg(test)]
 mod tests {
-    use proto::message::level::FEATURE_FORMAT_3;
 
     use super::*;
     use FormatLevel::{Compatible, Founding, Joining, New, Upgraded};
@@ -235,7 +198,6 @@ mod tests {
             is_open: true,
             ..FormatLevels::default()
         };
-        assert!(levels.handle_hello(&host(1), 0, false).is_err());
         for level in [Compatible, Upgraded] {
             levels.handle_level(level);
             assert_eq!(levels.own(), New);
@@ -243,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_ring_is_upgraded_and_an_older_one_stays_as_it_is() {
+    fn a_new_ring_gives_way_to_one_that_keeps_its_format() {
         for (one, other, both) in [
             (Joining, Joining, Joining),
             (Joining, Founding, New),
@@ -254,32 +216,6 @@ mod tests {
         ] {
             assert_eq!((one.meet(other), other.meet(one)), (both, both));
         }
-        let mut founder = FormatLevels::stored(Format::Names, Founding);
-        assert_eq!(founder.handle_hello(&host(1), 0, true), Ok(()));
-        assert_eq!(founder.outputs, [LevelOutput::Risen(Compatible)]);
-        assert!(
-            FormatLevels::stored(Format::Names, Upgraded)
-                .handle_hello(&host(1), 0, false)
-                .is_err()
-        );
-    }
-
-    #[test]
-    fn a_node_of_format_3_is_old_only_for_the_rank_level() {
-        let meet =
-            |levels: &mut FormatLevels| levels.handle_hello(&host(1), FEATURE_FORMAT_3, true);
-        assert_eq!(meet(&mut FormatLevels::stored(Format::Names, New)), Ok(()));
-        let mut founder = FormatLevels::stored(Format::Ranks, Founding);
-        assert_eq!(meet(&mut founder), Ok(()));
-        assert_eq!(founder.outputs, [LevelOutput::Risen(Compatible)]);
-        assert_eq!(
-            meet(&mut FormatLevels::stored(Format::Ranks, New)).map_err(|it| it.to_string()),
-            Err(
-                "the ring is upgraded to format 4, and host:1 runs an older version: install the \
-                 new one there"
-                    .into()
-            )
-        );
     }
 
     #[test]
@@ -292,32 +228,27 @@ mod tests {
     }
 
     #[test]
-    fn old_silent_and_absent_hosts_prevent_an_upgrade() {
+    fn silent_and_absent_hosts_prevent_an_upgrade() {
         let mut levels = FormatLevels::stored(Format::Names, Compatible);
-        for (port, features) in [(1, 0), (2, FEATURE_FORMAT_3), (3, FEATURE_FORMAT_3)] {
-            levels.handle_hello(&host(port), features, true).unwrap();
-        }
-        for doctor in [1, 7] {
-            levels
-                .handle_hello(&host(doctor), FEATURE_FORMAT_3, false)
-                .unwrap();
+        for port in [2, 3] {
+            levels.handle_link(&host(port));
         }
         let lost = vec![host(2), host(4), host(5)];
         levels.handle_answer(
             &host(3),
             LevelReport {
+                format: Format::Names,
                 level: Compatible,
                 lost,
             },
         );
         let wanted = [
-            Obstacle::Old(host(1)),
             Obstacle::Silent(host(2)),
             Obstacle::Away(host(4)),
             Obstacle::Away(host(6)),
         ];
         assert_eq!(
-            levels.obstacles(&[1, 2, 3].map(host), &[host(6)], &[host(5)]),
+            levels.obstacles(&[2, 3].map(host), &[host(6)], &[host(5)]),
             wanted
         );
     }

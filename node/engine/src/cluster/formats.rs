@@ -1,6 +1,6 @@
 //! The formats that all nodes of the ring can read, and the capabilities that follow from them.
 //!
-//! Each format from 3 on has a [level](Levels) of its own. Only a ring with an authority follows those
+//! Each format from 3 on has a [level](FormatLevels) of its own. Only a ring with an authority follows those
 //! of formats 4 and 5, because a stranger could raise them in an open ring. Format 4 also needs
 //! `minority = refuse`. The later levels are always told first, so that a new host has ranks from the
 //! moment at which it keeps memberships.
@@ -8,19 +8,17 @@
 //! After any call that takes `&mut self`, read [`Formats::capabilities`], and call
 //! [`Formats::poll_output`] until it returns `None`, before any other output of the core.
 
-use proto::codec::kind;
 use proto::doubt::DoubtRules;
 use proto::key::DATABASES;
 use proto::label::Kind;
-use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, FormatLevel};
+use proto::message::level::{Format, FormatLevel};
 use proto::message::{Action, Edit, Failed, FailureCode, Message, Request};
 use proto::payload::Payload;
-use proto::peer::NodeName;
 use redis_commands::outcome::invalid;
 use redis_commands::table::NEEDS_FORMAT_5;
 use replication::Protocol;
 
-use super::format_levels::{FormatLevels, LevelOutput, TooOld};
+use super::format_levels::{FormatLevels, LevelOutput};
 use crate::request::failure;
 
 #[derive(Debug)]
@@ -32,22 +30,12 @@ pub(crate) struct Formats {
     pub(crate) doubt_rules: DoubtRules,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum Format {
-    /// Names of keys, memberships, and databases.
-    #[default]
-    Names = 3,
-    Ranks = 4,
-    /// Deltas, sets, flush tombstones, and the databases from 16 on.
-    Deltas = 5,
-}
-
 /// The things that this node may write and send now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Capabilities {
     pub(crate) names: Support,
     pub(crate) deltas: Support,
-    /// Whether messages may have names. A founder only stores them, because it may meet an old node.
+    /// Whether messages may have names. A founder only stores them, because it may meet a ring of format 2.
     pub(crate) sends_names: bool,
     pub(crate) has_ranks: bool,
     pub(crate) has_deltas: bool,
@@ -101,22 +89,17 @@ impl Formats {
         }
     }
 
-    /// Whether a peer must not get the messages of a format.
-    pub(crate) fn is_old(&self, host: &NodeName, format: Format) -> bool {
-        self.names.is_old(host) || self.levels(format).is_some_and(|it| it.is_old(host))
-    }
-
     pub(crate) fn capabilities(&self) -> Capabilities {
         let own = |format| self.levels(format).map(FormatLevels::own);
         let (names, sends_names) = (
             Support::of(own(Format::Names)),
-            self.names.own().refuses_old(),
+            self.names.own().is_agreed(),
         );
         Capabilities {
             names,
             deltas: Support::of(own(Format::Deltas)),
             sends_names,
-            has_ranks: sends_names && own(Format::Ranks).is_some_and(FormatLevel::refuses_old),
+            has_ranks: sends_names && own(Format::Ranks).is_some_and(FormatLevel::is_agreed),
             has_deltas: names == Support::On && Support::of(Some(self.deltas.own())) == Support::On,
         }
     }
@@ -134,21 +117,6 @@ impl Formats {
         }
     }
 
-    pub(crate) fn handle_hello(
-        &mut self,
-        host: &NodeName,
-        features: u64,
-        is_dialled: bool,
-    ) -> Result<(), TooOld> {
-        let mut met = Ok(());
-        self.tell_all(|levels| {
-            if met.is_ok() {
-                met = levels.handle_hello(host, features, is_dialled);
-            }
-        });
-        met
-    }
-
     pub(crate) fn poll_output(&mut self) -> Option<(Format, LevelOutput)> {
         let poll = |format| Some((format, self.stored_mut(format).poll_output()?));
         Format::ALL.into_iter().find_map(poll)
@@ -159,29 +127,6 @@ impl Formats {
             Format::Names => &mut self.names,
             Format::Ranks => &mut self.ranks,
             Format::Deltas => &mut self.deltas,
-        }
-    }
-}
-
-impl Format {
-    /// The order in which their levels are told.
-    pub(crate) const ALL: [Self; 3] = [Self::Ranks, Self::Deltas, Self::Names];
-
-    /// The bit in the Hello of a node that knows the format.
-    pub(super) const fn feature(self) -> u64 {
-        match self {
-            Self::Names => FEATURE_FORMAT_3,
-            Self::Ranks => FEATURE_FORMAT_4,
-            Self::Deltas => FEATURE_FORMAT_5,
-        }
-    }
-
-    /// The kind of the frames that tell its level.
-    pub(crate) const fn kind(self) -> u8 {
-        match self {
-            Self::Names => kind::LEVEL,
-            Self::Ranks => kind::RANK_LEVEL,
-            Self::Deltas => kind::DELTA_LEVEL,
         }
     }
 }
@@ -204,8 +149,8 @@ impl Capabilities {
             }
             _ => {}
         }
-        let is_membership = request.key.flushed_database().is_some();
-        let needs_deltas = is_membership
+        let is_flush = request.key.flushed_database().is_some();
+        let needs_deltas = is_flush
             || request.key.database() >= DATABASES
             || matches!(request.action, Action::Change(it) if it.edit == Edit::PutHash && Payload::of(Kind::Hash, it.operand).needs_format_5());
         if !needs_deltas {
@@ -215,7 +160,7 @@ impl Capabilities {
             (Support::Unknown, _) => Err(failure(FailureCode::NotMember)),
             (Support::Off, _) => Err(invalid(NEEDS_FORMAT_5.into())),
             // A flush tombstone can only be deleted.
-            (_, Action::Put { .. } | Action::Change(_)) if is_membership && !request.is_call() => {
+            (_, Action::Put { .. } | Action::Change(_)) if is_flush && !request.is_call() => {
                 Err(invalid("this key is reserved for FLUSHDB".into()))
             }
             _ => Ok(()),

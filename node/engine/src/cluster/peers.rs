@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use proto::message::ReplyTo;
-use proto::message::peers::{FEATURE_PROBATION, Finding, Rumour};
+use proto::message::peers::{Finding, Rumour};
 use proto::peer::NodeName;
 
 pub use self::peer::PeerState;
@@ -158,7 +158,7 @@ impl Peers {
         self.table.get(host).is_some_and(|it| it.via().is_some())
     }
 
-    /// Whether this core's own link to a peer is in use, and takes the messages of `FEATURE_PEERS`.
+    /// Whether this core's own link to a peer is in use.
     pub(crate) fn is_linked(&self, host: &NodeName) -> bool {
         self.table.get(host).is_some_and(Peer::is_linked)
     }
@@ -424,17 +424,16 @@ impl Peers {
         self.judge(&host, now);
     }
 
-    /// Tells some linked peers that this host is on probation. An earlier release would close the link.
+    /// Tells some linked peers that this host is on probation.
     pub(crate) fn announce_probation(
         &mut self,
         left: Duration,
         is_meant: impl Fn(&NodeName) -> bool,
     ) {
-        let takes_it = |peer: &Peer| peer.features.is_some_and(|it| it & FEATURE_PROBATION != 0);
         let told = self
             .table
             .iter()
-            .filter(|(host, peer)| is_meant(host) && takes_it(peer));
+            .filter(|(host, peer)| is_meant(host) && peer.features.is_some());
         let own = self.name.clone();
         for host in Vec::from_iter(told.map(|(host, _)| host.clone())) {
             self.tell(&host, &own, Finding::OnProbation(left));

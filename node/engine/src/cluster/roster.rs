@@ -19,7 +19,7 @@ use proto::chord::Ring;
 use proto::copy_rules::Zone;
 use proto::limits::PEERS_IN_MESSAGE_MAX;
 use proto::message::Message;
-use proto::message::report::{FEATURE_HANG_REPORTS, FEATURE_REPORTS, Report, Vitals};
+use proto::message::report::{Report, Vitals};
 use proto::peer::NodeName;
 pub use proto::roster::Remembered;
 use proto::time::Now;
@@ -39,10 +39,8 @@ pub struct Roster {
     listed: Option<BTreeSet<NodeName>>,
     /// The hosts that should be listed, and get probes.
     missing: BTreeMap<NodeName, Missing>,
-    /// The linked hosts that take reports, each with its last answer and the time of that.
+    /// The linked hosts, each with its last answer and the time of that.
     reports: BTreeMap<NodeName, Option<(Duration, Report)>>,
-    /// Those of them that can be told of a hanging disk.
-    hang_readers: BTreeSet<NodeName>,
     /// The last peer that has reported this node as down, and since when all answers have done so.
     unreached_by: Option<(NodeName, Duration)>,
     vitals: Vitals,
@@ -74,7 +72,6 @@ impl Roster {
             listed: None,
             missing: BTreeMap::new(),
             reports: BTreeMap::new(),
-            hang_readers: BTreeSet::new(),
             unreached_by: None,
             vitals: Vitals::default(),
             is_in_doubt: false,
@@ -161,8 +158,8 @@ impl Roster {
 
     /// The report for a host that has asked for it, which may be this one.
     #[must_use]
-    pub fn answer_to(&self, host: &NodeName) -> Report {
-        self.describe(*host == self.name || self.hang_readers.contains(host))
+    pub fn answer(&self) -> Report {
+        self.describe(true)
     }
 
     fn describe(&self, tells_hang: bool) -> Report {
@@ -174,7 +171,7 @@ impl Roster {
         report
     }
 
-    /// Exchanges reports with a host. Returns false if it has no link, or is of an older version.
+    /// Exchanges reports with a host. Returns false if it has no link.
     pub fn exchange(&mut self, host: &NodeName) -> bool {
         let is_able = self.reports.contains_key(host);
         self.outputs
@@ -211,21 +208,12 @@ impl Roster {
 
     pub(crate) fn handle_unreachable(&mut self, host: &NodeName) {
         self.reports.remove(host);
-        self.hang_readers.remove(host);
         self.unreached_by.take_if(|(by, _)| by == host);
     }
 
     /// A link that this core has dialled is up.
-    pub(crate) fn handle_hello(&mut self, host: &NodeName, features: u64) {
-        match features & FEATURE_HANG_REPORTS {
-            0 => self.hang_readers.remove(host),
-            _ => self.hang_readers.insert(host.clone()),
-        };
-        if features & FEATURE_REPORTS == 0 {
-            self.reports.remove(host);
-        } else {
-            self.reports.insert(host.clone(), None);
-        }
+    pub(crate) fn handle_link(&mut self, host: &NodeName) {
+        self.reports.insert(host.clone(), None);
     }
 
     pub(crate) fn handle_zone(&mut self, host: &NodeName, zone: Zone) {

@@ -7,7 +7,7 @@ use proto::codec::request_batch::{self, Entry};
 use proto::codec::{batch, kind};
 use proto::id::Id;
 use proto::key::Key;
-use proto::message::{Action, Answer, FailureCode, Lookup, LookupMode, Message, Request};
+use proto::message::{Action, Answer, FailureCode, Late, Lookup, LookupMode, Message, Request};
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 use proto::time::Now;
@@ -486,7 +486,7 @@ impl Core {
             Refusal::Late(reply) => {
                 // The gateway learns by how much the clocks differ.
                 let at_ms = self.now.wall_ms;
-                self.outbox.reply(reply, &Message::Late { at_ms });
+                self.outbox.reply(reply, &Message::Late(Late { at_ms }));
             }
             Refusal::Failed(code) => {
                 self.owner.hasten(request.key.slot(), self.now);

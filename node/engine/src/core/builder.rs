@@ -10,9 +10,9 @@ use redis_commands::lua::Stopwatch;
 use storage::store::Eviction;
 
 use super::{Core, CoreConfig};
-use crate::cluster::formats::Format;
 use crate::owner::room::SHORT_ANSWER_BYTES;
 use crate::request::{StringReaders, Ticket};
+use proto::message::level::Format;
 
 /// The settings of a core. Name those that differ from [`Builder::new`], and call [`Builder::build`].
 pub struct Builder {

@@ -1,15 +1,11 @@
 //! Carries the messages of replication between frames and the owner.
 
-use proto::codec;
-use proto::message::copies::{Ask, Copied, Reply};
+use proto::message::copies::{Copied, NO_EXCHANGE, Request, Response, exchange_of};
 use proto::message::health::ClockState;
 use proto::message::round::RoundProbe;
 use proto::message::{Message, ReplyTo, RequestId};
 use proto::peer::NodeName;
-use proto::rank::Rank;
 use proto::slot::Slot;
-use replication::message::{Request, Response};
-use replication::wire::NO_EXCHANGE;
 use replication::{Output, Question};
 
 use super::Core;
@@ -18,14 +14,7 @@ use super::mail::Mail;
 use crate::ids::TAG_COPIES;
 
 impl Core {
-    pub(super) fn take_reply(
-        &mut self,
-        id: RequestId,
-        from: &NodeName,
-        reply: Reply,
-        rank: Option<Rank>,
-    ) {
-        let (exchange, mut response) = Response::from_wire(id.sequence(), reply, rank);
+    pub(super) fn take_response(&mut self, id: RequestId, from: &NodeName, mut response: Response) {
         let slot = Slot::new(id.instance());
         if matches!(&response, Response::Fetched { records } if !are_in_slot(records, slot)) {
             response = Response::Failed;
@@ -34,18 +23,16 @@ impl Core {
             self.pager.forget_slot(slot);
         }
         self.owner
-            .handle_copy_response(from, slot, exchange, response, self.now);
+            .handle_copy_response(from, slot, exchange_of(id), response, self.now);
     }
 
     /// Handles a request about copies with so many `bytes`, as soon as the time is known.
-    pub(super) fn admit_ask(
+    pub(super) fn admit_copy_request(
         &mut self,
         sender: &Sender<'_>,
-        ask: Ask,
-        rank: Option<Rank>,
+        request: Request,
         bytes: usize,
     ) {
-        let request = Request::from_wire(sender.reply.request.sequence(), ask, rank);
         let slot = Slot::new(sender.reply.request.instance());
         // A returning host is already in the ring of those that have reached it. If it went on without this
         // host, a ring that serves minorities would have two owners of the slot.
@@ -69,7 +56,7 @@ impl Core {
             let host = self.config.name.clone();
             Response::Follows { host }
         } else if self.clock.state() != ClockState::Comparing {
-            return self.take_ask(sender.name, sender.reply, request);
+            return self.take_copy_request(sender.name, sender.reply, request);
         } else if self.hold.push(sender.name, sender.reply, request, bytes) {
             return;
         } else {
@@ -78,8 +65,8 @@ impl Core {
         if is_claim {
             self.owner.replica.handle_refused_claim(slot, self.now);
         }
-        let refusal = Message::CopiesReply(refusal.into_wire().0);
-        self.outbox.reply(sender.reply, &refusal);
+        self.outbox
+            .reply(sender.reply, &Message::CopiesResponse(refusal));
     }
 
     /// Whether a slot stays with its owner, because the claimant was down and has not been reached again.
@@ -95,7 +82,7 @@ impl Core {
 
     /// Handles a request of another host. A host that catches up, or whose claim is refused, forwards its
     /// clients' requests, and these may arrive on any core.
-    pub(super) fn take_ask(&mut self, from: &NodeName, reply: ReplyTo, request: Request) {
+    pub(super) fn take_copy_request(&mut self, from: &NodeName, reply: ReplyTo, request: Request) {
         let slot = Slot::new(reply.request.instance());
         let is_catching_up = match request {
             Request::CatchUp { is_full, .. } => is_full || self.replica().is_serving(slot),
@@ -120,28 +107,15 @@ impl Core {
                 exchange,
                 request,
             } => {
-                let (exchange, ask, rank) = request.into_wire(exchange);
-                let ask = self.capabilities.fit(Message::CopiesAsk(ask));
+                let id = id(slot.number(), exchange.unwrap_or(NO_EXCHANGE));
+                let request = self.capabilities.fit(Message::Copies(request));
                 self.outbox.note_slot();
-                let id = id(slot.number(), exchange);
-                match rank {
-                    Some(rank) => self
-                        .outbox
-                        .frames_to(&to)
-                        .extend(codec::encode_ranked(id, rank, &ask)),
-                    None => self.outbox.send(&to, id, &ask),
-                }
+                self.outbox.send(&to, id, &request);
             }
             Output::Response { to, response } => {
-                let (reply, rank) = response.into_wire();
+                let response = self.capabilities.fit(Message::CopiesResponse(response));
                 self.outbox.note_slot();
-                let reply = self.capabilities.fit(Message::CopiesReply(reply));
-                match rank {
-                    Some(rank) => self
-                        .outbox
-                        .reply_frame(to, codec::encode_ranked(to.request, rank, &reply)),
-                    None => self.outbox.reply(to, &reply),
-                }
+                self.outbox.reply(to, &response);
             }
             // The slot with the number of a core is on that core.
             Output::Append { to, core, frame } => self
@@ -164,17 +138,12 @@ impl Core {
         replica.begin_round(|host| self.outbox.has_frames_to(host));
         let id = |slot| RequestId::of(self.config.core, TAG_COPIES, slot, NO_EXCHANGE);
         while let Some((to, question)) = replica.poll_question() {
-            let frames = self.outbox.frames_to(to);
-            match question {
+            let (slot, message) = match question {
                 // The slot with the number of a core is on that core.
-                Question::Round(core, probe) => {
-                    codec::round::encode_probe(frames, id(core.into()), &probe);
-                }
-                Question::Slots(probes) => frames.extend(codec::encode_probes(
-                    id(probes.slots[0].0.number()),
-                    &probes,
-                )),
-            }
+                Question::Round(core, probe) => (core.into(), Message::RoundProbe(probe)),
+                Question::Slots(probes) => (probes.slots[0].0.number(), Message::Probes(probes)),
+            };
+            self.outbox.send(to, id(slot), &message);
         }
     }
 
@@ -184,7 +153,7 @@ impl Core {
             false => self.owner.without_effects(),
         };
         let answer = owner.handle_round(probe, self.now);
-        codec::round::encode_answer(self.outbox.frames_on(reply), reply.request, &answer);
+        self.outbox.reply(reply, &Message::RoundAnswer(answer));
     }
 }
 

@@ -20,7 +20,7 @@ use crate::gateway::{Context, Gateway};
 use crate::ids::{Seeker, TAG_COPIES, TAG_ROSTER};
 use crate::operators::{AdminAnswer, OperatorsOutput};
 use crate::request::Asker;
-use crate::scan::{ScanError, ScanOutput};
+use crate::scan::ScanOutput;
 use crate::values::Values;
 
 impl Core {
@@ -257,7 +257,7 @@ impl Core {
                 }
                 RosterOutput::Report(host) => {
                     self.outbox
-                        .send_frame(host, codec::encode_report(id, &roster.report()));
+                        .send_frame(host, codec::frame(id, &Message::Report(roster.report())));
                 }
                 RosterOutput::Gone(hosts) => {
                     self.mail_others(|| Mail::Gone(hosts.clone()));
@@ -393,11 +393,6 @@ impl Core {
                 );
             }
             ScanOutput::Ask(id, to, scan) if to == self.config.name => self.take_own_scan(id, scan),
-            ScanOutput::Ask(id, to, _) if self.levels().is_old(&to) => {
-                // If the host has restarted, a new link shows its version to the next scan.
-                self.outbox.send(&to, id, &Message::Ping);
-                self.scans.fail(id, ScanError::Old(to));
-            }
             ScanOutput::Ask(id, to, scan) => self.outbox.send(&to, id, &Message::Scan(scan)),
             ScanOutput::Done(ticket, result) => {
                 self.outbox.answer_admin(ticket, AdminAnswer::Keys(result));

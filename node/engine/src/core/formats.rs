@@ -1,8 +1,8 @@
 //! Connects the formats of a ring to the peers, the other cores, the shell and the owner.
 
 use proto::codec;
-use proto::message::level::{FormatLevel, LevelReport};
-use proto::message::{ReplyTo, RequestId};
+use proto::message::level::{Format, FormatLevel, LevelReport};
+use proto::message::{Message, ReplyTo, RequestId};
 use proto::peer::NodeName;
 use replication::Protocol;
 
@@ -10,7 +10,7 @@ use super::Core;
 use super::effect::Effect;
 use super::mail::Mail;
 use crate::cluster::format_levels::{FormatLevels, LevelOutput};
-use crate::cluster::formats::{Format, Formats, Support};
+use crate::cluster::formats::{Formats, Support};
 use crate::ids::TAG_LEVEL;
 
 impl Core {
@@ -100,17 +100,22 @@ impl Core {
         }
     }
 
-    /// Answers a peer that has told its level for format 4 or 5.
-    pub(super) fn answer_level(&mut self, reply: ReplyTo, format: Format, level: FormatLevel) {
-        self.steer_formats(|it| it.tell(format, |it| it.handle_level(level)));
-        if let Some(levels) = self.formats.levels(format) {
-            let frame = codec::encode_level(format.kind(), reply.request, levels.own());
-            self.outbox.reply_frame(reply, frame);
+    /// Answers a peer that has told its level. The core of the link has taken over that of format 3 already.
+    pub(super) fn answer_level(&mut self, reply: ReplyTo, told: &LevelReport) {
+        let answer = match told.format {
+            Format::Names => Some(self.levels().report()),
+            format => {
+                self.steer_formats(|it| it.tell(format, |it| it.handle_level(told.level)));
+                self.own_level(format)
+            }
+        };
+        if let Some(answer) = answer {
+            self.outbox.reply(reply, &Message::Level(answer));
         }
     }
 
-    pub(super) fn take_level(&mut self, from: &NodeName, format: Format, report: LevelReport) {
-        self.steer_formats(|it| it.tell(format, |it| it.handle_answer(from, report)));
+    pub(super) fn take_level(&mut self, from: &NodeName, report: LevelReport) {
+        self.steer_formats(|it| it.tell(report.format, |it| it.handle_answer(from, report)));
     }
 
     pub(super) fn tell_levels(&mut self, input: impl FnMut(&mut FormatLevels)) {
@@ -145,24 +150,28 @@ impl Core {
                     self.outbox.first.push_back(Effect::Level(names));
                     self.mail_others(|| Mail::Level(format, level));
                 }
-                LevelOutput::Ask(host) => self.outbox.send_frame(host, self.level_frame(format)),
+                LevelOutput::Ask(host) => {
+                    self.outbox.send_frame(host, self.level_frames(&[format]))
+                }
             }
         }
     }
 
-    /// The frames that tell a peer the levels of the formats that it knows.
-    pub(super) fn level_frames(&self, peer: &NodeName) -> Vec<u8> {
-        let knows = |format: &Format| {
-            let levels = self.formats.levels(*format);
-            *format == Format::Names || levels.is_some_and(|it| !it.is_old(peer))
-        };
-        let known = Format::ALL.into_iter().filter(knows);
-        known.flat_map(|it| self.level_frame(it)).collect()
+    /// The frames that tell the levels of these formats, as far as the ring follows them.
+    pub(super) fn level_frames(&self, formats: &[Format]) -> Vec<u8> {
+        let id = RequestId::of(self.config.core, TAG_LEVEL, 0, 0);
+        let levels = formats.iter().filter_map(|it| self.own_level(*it));
+        levels
+            .flat_map(|it| codec::frame(id, &Message::Level(it)))
+            .collect()
     }
 
-    fn level_frame(&self, format: Format) -> Vec<u8> {
-        let level = self.formats.levels(format).map(FormatLevels::own);
-        let id = RequestId::of(self.config.core, TAG_LEVEL, 0, 0);
-        codec::encode_level(format.kind(), id, level.unwrap_or_default())
+    fn own_level(&self, format: Format) -> Option<LevelReport> {
+        let (level, lost) = (self.formats.levels(format)?.own(), Vec::new());
+        Some(LevelReport {
+            format,
+            level,
+            lost,
+        })
     }
 }

@@ -11,9 +11,8 @@ mod requests;
 use std::convert::Infallible;
 
 use proto::chord::Misbehaviour;
-use proto::codec::{self, DecodeError, kind};
+use proto::codec::{self, kind};
 use proto::frame::{Frame, Header, RELAYED};
-use proto::message::report::Report;
 use proto::message::{Message, ReplyTo, Request, Role};
 use proto::peer::NodeName;
 use proto::slot::Slot;
@@ -24,9 +23,9 @@ use thiserror::Error;
 use super::Core;
 use super::inbound::{self, Home};
 use super::mail::Mail;
-use crate::cluster::formats::Format;
 use crate::ids::Origin;
 use crate::request::AHEAD_MAX;
+use proto::message::level::Format;
 
 /// A message that its sender may not send (the peer's fault).
 #[derive(Debug, Error)]
@@ -96,7 +95,7 @@ impl Core {
             count += 1;
             if kind::is_on_key(header.kind)
                 && let Ok(Message::Request(request)) =
-                    codec::decode(&self.config.params, header.kind, body)
+                    codec::decode(&self.config.params, &header, body)
             {
                 requests.push((header, request));
             } else {
@@ -113,7 +112,7 @@ impl Core {
     /// Handles a frame that is no request on a key, or passes it to the core that it concerns.
     fn route_frame(&mut self, sender: &Sender<'_>, header: Header, body: &[u8]) {
         if header.kind == kind::LEVEL {
-            self.note_level(body);
+            self.note_level(&header, body);
         }
         let Some(home) = self.home(&header) else {
             return self.take_frame(sender, &header, body);
@@ -130,8 +129,8 @@ impl Core {
 
     /// Takes over a peer's level before the next frames, which may have names. Core 0 answers.
     #[cold]
-    fn note_level(&mut self, body: &[u8]) {
-        if let Ok(Message::Level(report)) = codec::decode(&self.config.params, kind::LEVEL, body) {
+    fn note_level(&mut self, header: &Header, body: &[u8]) {
+        if let Ok(Message::Level(report)) = codec::decode(&self.config.params, header, body) {
             self.steer_formats(|it| it.tell(Format::Names, |it| it.handle_level(report.level)));
         }
     }
@@ -147,20 +146,5 @@ impl Core {
             Home::Slot => Slot::new(id.instance()).core(self.config.cores),
         };
         (home != self.config.core && home < self.config.cores).then_some(home)
-    }
-}
-
-fn report(kind: u8, body: &[u8]) -> Result<Report, DecodeError> {
-    match kind {
-        kind::HANG_REPORT => codec::decode_hang_report(body),
-        _ => codec::decode_report(body),
-    }
-}
-
-/// The format whose level a `RankLevel` or a `DeltaLevel` tells.
-pub(super) const fn format_of(kind: u8) -> Format {
-    match kind {
-        kind::RANK_LEVEL => Format::Ranks,
-        _ => Format::Deltas,
     }
 }

@@ -43,8 +43,6 @@ impl Core {
         self.now = now;
         let doubt = if inquiry.host == self.config.name {
             self.doubt(inquiry.accepts_loss)
-        } else if self.levels().is_old(&inquiry.host) {
-            Doubt::default()
         } else {
             let id = self.inquiries.begin(ticket, inquiry, now.mono);
             let message = if inquiry.accepts_loss {

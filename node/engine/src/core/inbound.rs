@@ -2,8 +2,6 @@
 
 use proto::codec::kind;
 
-use crate::cluster::formats::Format;
-
 #[derive(Clone, Copy)]
 pub(super) struct Rules {
     pub(super) home: Home,
@@ -26,13 +24,12 @@ pub(super) enum Home {
     Slot,
 }
 
-/// The feature that the receiver of a request must have. Otherwise it would close the link.
+/// The path that a request needs after it has waited for a link.
 #[derive(Clone, Copy)]
 pub(super) enum Needs {
     Nothing,
-    Format(Format),
-    /// `FEATURE_PEERS`.
-    Peers,
+    /// This core's own link, and no tunnel.
+    Link,
     /// The link on which a stream or a tunnel began. No later link may carry the request.
     SameLink,
 }
@@ -55,33 +52,26 @@ pub(super) enum Fate {
 #[inline]
 #[rustfmt::skip]
 pub(super) const fn rules(kind: u8) -> Rules {
-    use Needs::{Nothing, Peers, SameLink};
+    use Needs::{Link, Nothing, SameLink};
     use kind::*;
-    const FORMAT_3: Needs = Needs::Format(Format::Names);
-    const FORMAT_4: Needs = Needs::Format(Format::Ranks);
-    const FORMAT_5: Needs = Needs::Format(Format::Deltas);
 
     let (home, needs, when_full) = match kind {
-        GET_NEIGHBOURS | NOTIFY | JOIN | LEAVE => (Home::Ring,   Nothing,  Fate::Lost),
-        FOUND | LOOKUP_FAILED                  => (Home::Asker,  Nothing,  Fate::Lost),
-        GET_SUMMARY                            => (Home::Named,  Nothing,  Fate::Lost),
-        COPIES_ASK                             => (Home::Slot,   Nothing,  Fate::Refused),
-        LABELLED_ASK | ASK_IN_TERM             => (Home::Slot,   FORMAT_3, Fate::Refused),
-        GROUP_ASK | RANKED_ASK                 => (Home::Slot,   FORMAT_3, Fate::Refused),
-        SCAN | EVICT                           => (Home::Slot,   FORMAT_3, Fate::Lost),
-        REQUEST_BATCH | BATCH                  => (Home::Named,  FORMAT_3, Fate::RequestBatchRefused),
-        GET_DOUBT | ACCEPT_LOSS | PUSH         => (Home::Named,  FORMAT_3, Fate::Lost),
+        GET_NEIGHBOURS | NOTIFY | JOIN | LEAVE  => (Home::Ring,  Nothing,  Fate::Lost),
         // One table of contacts hears all senders, so that its answers are complete.
-        REPORT | FIND_NODE                     => (Home::Ring,   FORMAT_3, Fate::Lost),
-        LEVEL                                  => (Home::Ring,   FORMAT_3, Fate::Waits),
-        RANK_LEVEL                             => (Home::Any,    FORMAT_4, Fate::Waits),
-        DELTA_LEVEL                            => (Home::Any,    FORMAT_5, Fate::Waits),
-        RUMOUR | SLOTS                         => (Home::Any,    Peers,    Fate::Lost),
-        APPEND | RANKED_APPEND                 => (Home::Slot,   SameLink, Fate::StreamRefused),
-        PROBES | ROUND_PROBE                   => (Home::Slot,   SameLink, Fate::Waits),
-        TUNNEL                                 => (Home::Any,    SameLink, Fate::Lost),
-        _ if needs_format_3(kind)              => (Home::Any,    FORMAT_3, Fate::Lost),
-        _                                      => (Home::Any,    Nothing,  Fate::Lost),
+        REPORT | FIND_NODE                      => (Home::Ring,  Nothing,  Fate::Lost),
+        FOUND | LOOKUP_FAILED                   => (Home::Asker, Nothing,  Fate::Lost),
+        GET_SUMMARY | GET_DOUBT | ACCEPT_LOSS   => (Home::Named, Nothing,  Fate::Lost),
+        PUSH                                    => (Home::Named, Nothing,  Fate::Lost),
+        REQUEST_BATCH                           => (Home::Named, Nothing,  Fate::RequestBatchRefused),
+        COPIES_ASK | LABELLED_ASK | ASK_IN_TERM => (Home::Slot,  Nothing,  Fate::Refused),
+        GROUP_ASK | RANKED_ASK                  => (Home::Slot,  Nothing,  Fate::Refused),
+        SCAN | EVICT                            => (Home::Slot,  Nothing,  Fate::Lost),
+        LEVEL                                   => (Home::Ring,  Nothing,  Fate::Waits),
+        RUMOUR | SLOTS                          => (Home::Any,   Link,     Fate::Lost),
+        APPEND | RANKED_APPEND                  => (Home::Slot,  SameLink, Fate::StreamRefused),
+        PROBES | ROUND_PROBE                    => (Home::Slot,  SameLink, Fate::Waits),
+        TUNNEL                                  => (Home::Any,   SameLink, Fate::Lost),
+        _                                       => (Home::Any,   Nothing,  Fate::Lost),
     };
     Rules { home, needs, when_full }
 }

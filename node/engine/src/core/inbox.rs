@@ -2,7 +2,7 @@
 
 use proto::codec;
 use proto::frame::Header;
-use proto::message::copies::Reply;
+use proto::message::copies::Response;
 use proto::message::{FailureCode, Message, ReplyTo, Request};
 use proto::time::Now;
 
@@ -11,10 +11,10 @@ use super::effect::Effect;
 use super::frames::Sender;
 use super::inbound::{self, Fate};
 use super::mail::{Mail, Parcel};
-use crate::cluster::formats::Format;
 use crate::owner::admission::Refusal;
 use crate::request::{Asker, Taker, Terms};
 use crate::values::Values;
+use proto::message::level::Format;
 
 impl Core {
     /// Handles the mail of another core's turn.
@@ -197,12 +197,12 @@ impl Core {
 
     /// Refuses a frame that has not reached its core. Returns the mail that takes its place.
     fn refuse_frame(&mut self, reply: ReplyTo, header: &Header, body: &[u8]) -> Option<Mail> {
-        let failed = Message::CopiesReply(Reply::Failed);
+        let failed = Message::CopiesResponse(Response::Failed);
         match inbound::rules(header.kind).when_full {
             Fate::Lost | Fate::Waits => {}
             Fate::RequestBatchRefused => {
-                for id in codec::request_batch::ids(header.kind, body) {
-                    self.refuse_entry(Asker::Gateway(reply).with_id(id));
+                for entry in codec::request_batch::entries(body) {
+                    self.refuse_entry(Asker::Gateway(reply).with_id(entry.id));
                 }
             }
             Fate::Refused => self.outbox.reply(reply, &failed),

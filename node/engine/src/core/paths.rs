@@ -2,10 +2,9 @@
 //! failure detector names, and its findings reach all machines from here.
 
 use proto::codec::{self, TUNNEL_BYTES_MAX, kind};
+use proto::features;
 use proto::limits::VALUE_BYTES_MAX;
-use proto::message::peers::{FEATURE_PEERS, Finding, Rumour, Tunnel};
-use proto::message::round::FEATURE_ROUNDS;
-use proto::message::stream::streams_of;
+use proto::message::peers::{Finding, Rumour, Tunnel};
 use proto::message::{Message, ReplyTo, RequestId, Role};
 use proto::peer::NodeName;
 
@@ -117,8 +116,10 @@ impl Core {
             Tunnel::Frames(frames) => match self.tunnels.onward(reply) {
                 Some((number, target)) => {
                     let id = RequestId::of(self.config.core, TAG_CARRIED, 0, number);
-                    let frame =
-                        codec::encode_tunnel(id, &Tunnel::From(sender.name.clone(), frames));
+                    let frame = codec::frame(
+                        id,
+                        &Message::Tunnel(Tunnel::From(sender.name.clone(), frames)),
+                    );
                     self.outbox.send_frame(target.clone(), frame);
                 }
                 None => self.close_tunnel(Some(reply)),
@@ -142,12 +143,11 @@ impl Core {
         &mut self,
         id: RequestId,
         from: &NodeName,
-        tunnel: &Tunnel<'_>,
+        tunnel: Tunnel<'_>,
     ) {
         if id.tag() == TAG_CARRIED {
             if let Some(origin) = self.tunnels.back(id.sequence(), from) {
-                let frame = codec::encode_tunnel(origin.request, tunnel);
-                self.outbox.reply_frame(origin, frame);
+                self.outbox.reply(origin, &Message::Tunnel(tunnel));
             }
             return;
         }
@@ -208,23 +208,19 @@ impl Core {
         let (id, now) = (RequestId::of(self.config.core, TAG_PEERS, 0, 0), self.now);
         match output {
             PeersOutput::Ping(to) => {
-                let mut frames = Vec::new();
-                let id = ids::of_ping(self.config.core, now.mono);
-                codec::encode(&mut frames, id, &Message::Ping);
+                let frames = codec::frame(ids::of_ping(self.config.core, now.mono), &Message::Ping);
                 self.outbox.first.push_back(Effect::Send { to, frames });
             }
             PeersOutput::PingVia(to) => self.outbox.send(&to, id, &Message::Ping),
             PeersOutput::Tell(to, rumour) => {
-                let frames = codec::encode_rumour(id, &rumour);
+                let frames = codec::frame(id, &Message::Rumour(rumour));
                 self.outbox.first.push_back(Effect::Send { to, frames });
             }
-            PeersOutput::Answer(to, rumour) => {
-                let frame = codec::encode_rumour(to.request, &rumour);
-                self.outbox.reply_frame(to, frame);
-            }
+            PeersOutput::Answer(to, rumour) => self.outbox.reply(to, &Message::Rumour(rumour)),
             PeersOutput::TellCores(rumour) => self.mail_others(|| Mail::Rumour(rumour.clone())),
             PeersOutput::Open(host, via) => {
-                let frames = codec::encode_tunnel(self.tunnel_id(&via), &Tunnel::Open(host));
+                let frames =
+                    codec::frame(self.tunnel_id(&via), &Message::Tunnel(Tunnel::Open(host)));
                 let to = via.witness;
                 self.router.retry_lookups(true, now);
                 self.outbox.first.push_back(Effect::Send { to, frames });
@@ -268,13 +264,12 @@ impl Core {
                 is_back,
             } => {
                 if self.peers.is_relayed(&host) {
-                    // A witness names only hosts that are not too old.
-                    let _ = self.steer_formats(|it| it.handle_hello(&host, features, true));
+                    self.tell_levels(|levels| levels.handle_link(&host));
                 } else {
                     self.tell_levels(|levels| levels.handle_up(&host));
                 }
                 self.take_features(&host, features);
-                if is_back && features & FEATURE_PEERS != 0 {
+                if is_back {
                     self.repeat_notice(&host, id);
                 }
                 self.announce_probation(|peer| *peer == host);
@@ -302,13 +297,11 @@ impl Core {
 
     /// A path to a host with these features is up.
     pub(super) fn take_features(&mut self, host: &NodeName, features: u64) {
-        self.gateway.slot_map.set_features(host, features);
-        let cores = streams_of(features);
-        self.owner
-            .replica
-            .handle_link(host, cores, features & FEATURE_ROUNDS != 0);
+        let cores = features::cores(features);
+        self.gateway.slot_map.set_cores(host, cores);
+        self.owner.replica.handle_link(host, cores);
         if let Some(roster) = &mut self.roster {
-            roster.handle_hello(host, features);
+            roster.handle_link(host);
             if self
                 .ring
                 .iter()
@@ -334,7 +327,7 @@ impl Core {
             };
             // The detector's own rumours take only the link, and the path may be a tunnel.
             self.outbox
-                .send_frame(host.clone(), codec::encode_rumour(id, &notice));
+                .send_frame(host.clone(), codec::frame(id, &Message::Rumour(notice)));
         }
     }
 
@@ -367,8 +360,7 @@ impl Core {
 
     fn close_tunnel(&mut self, origin: Option<ReplyTo>) {
         if let Some(origin) = origin {
-            let frame = codec::encode_tunnel(origin.request, &Tunnel::Closed);
-            self.outbox.reply_frame(origin, frame);
+            self.outbox.reply(origin, &Message::Tunnel(Tunnel::Closed));
         }
     }
 
@@ -393,7 +385,7 @@ fn wrap(id: RequestId, frames: &[u8], value_max: usize) -> Option<Vec<u8>> {
         if part.len() > TUNNEL_BYTES_MAX + value_max.saturating_sub(VALUE_BYTES_MAX) {
             return None;
         }
-        wrapped.extend(codec::encode_tunnel(id, &Tunnel::Frames(part)));
+        codec::encode(&mut wrapped, id, &Message::Tunnel(Tunnel::Frames(part)));
     }
     Some(wrapped)
 }

@@ -8,9 +8,11 @@ use proto::codec::{self, kind};
 use proto::frame::Frame;
 use proto::key::Key;
 use proto::membership::Term;
-use proto::message::copies::{Ask, Reply};
-use proto::message::group::{GroupReply, OwnerTerm};
-use proto::message::{Answer, FailureCode, LookupMode, Message, Notify, Request, RequestId, Role};
+use proto::message::copies::{self, Response};
+use proto::message::group::OwnerTerm;
+use proto::message::{
+    Answer, FailureCode, Late, LookupMode, Message, Notify, Request, RequestId, Role,
+};
 use proto::peer::Peer;
 use proto::time::Now;
 use proto::version::WriteId;
@@ -88,7 +90,7 @@ fn two_starts_of_a_node_number_their_lookups_differently() {
             panic!("a joiner asks whom it knows: {output:?}");
         };
         let frame = codec::frames(&frames).flatten().next().expect("a frame");
-        match codec::decode(&params(), frame.header.kind, frame.body) {
+        match codec::decode(&params(), &frame.header, frame.body) {
             Ok(Message::FindSuccessor(find)) => find.lookup,
             other => panic!("a joiner looks its own place up: {other:?}"),
         }
@@ -362,13 +364,7 @@ fn message(frames: &[u8]) -> Message<'_> {
 }
 
 fn decode<'a>(frame: &Frame<'a>) -> Message<'a> {
-    let decoded = match frame.header.kind {
-        kind @ (kind::RANKED_ASK | kind::RANKED_REPLY) => {
-            codec::decode_ranked(&params(), kind, frame.body).map(|(_, it)| it)
-        }
-        kind => codec::decode(&params(), kind, frame.body),
-    };
-    decoded.expect("a message")
+    codec::decode(&params(), &frame.header, frame.body).expect("a message")
 }
 
 #[test]
@@ -420,8 +416,8 @@ fn an_owner_that_has_refused_a_claim_checks_its_term_with_the_other_copies() {
         let mut compared = Vec::new();
         while let Some(sent) = net.take_frame() {
             for frame in codec::frames(&sent.frames).map(Result::unwrap) {
-                if let Message::CopiesAsk(Ask::InTerm(_, ask)) = decode(&frame)
-                    && matches!(*ask, Ask::Compare { .. })
+                if let Message::Copies(request) = decode(&frame)
+                    && matches!(*request, copies::Request::Compare { .. })
                 {
                     compared.push((sent.from, frame.header.request.instance()));
                 }
@@ -442,22 +438,18 @@ fn is_held(net: &mut TestNet, node: usize, key: Key, counter: u64) -> bool {
         clock: 0,
         origin: None,
     };
-    let claim = Ask::Claim {
-        member: 0,
+    let claim = copies::Request::Claim {
+        vnode: 0,
+        owner_term: Some(owner_term),
         clock: 0,
         at_ms: net.now().wall_ms,
+        wants_rank: net.plan().needs_majority,
     };
-    let claim = Message::CopiesAsk(Ask::InTerm(owner_term, Box::new(claim)));
-    let mut frame = Vec::new();
-    if net.plan().needs_majority {
-        frame = codec::encode_ranked(id, Default::default(), &claim);
-    } else {
-        codec::encode(&mut frame, id, &claim);
-    }
+    let frame = codec::frame(id, &Message::Copies(Box::new(claim)));
     net.inject((node, 0), &name(1), Role::Node, &frame);
     match message(&net.take_replies()) {
-        Message::CopiesReply(Reply::Held { .. } | Reply::Group(GroupReply::Held { .. })) => true,
-        Message::CopiesReply(Reply::Follows { .. }) => false,
+        Message::CopiesResponse(Response::Held { .. }) => true,
+        Message::CopiesResponse(Response::Follows { .. }) => false,
         other => panic!("{other:?}"),
     }
 }
@@ -657,7 +649,7 @@ fn a_write_that_its_gateway_has_given_up_is_not_applied() {
             net.inject((0, 0), &name(8), Role::Node, &frame);
             let reply = net.take_replies();
             match message(&reply) {
-                Message::Late { at_ms } => Some(at_ms == now_ms),
+                Message::Late(Late { at_ms }) => Some(at_ms == now_ms),
                 _ => None,
             }
         };

@@ -36,12 +36,8 @@ impl Core {
         );
         input(&mut self.clock, mono);
         while let Some((peer, number)) = self.clock.poll_ask(mono) {
-            if self.levels().is_old(&peer) {
-                self.clock.handle_old(&peer, mono);
-            } else {
-                let id = RequestId::of(self.config.core, TAG_HEALTH, 0, number);
-                self.outbox.send(&peer, id, &Message::GetClock);
-            }
+            let id = RequestId::of(self.config.core, TAG_HEALTH, 0, number);
+            self.outbox.send(&peer, id, &Message::GetClock);
         }
         if let Some(verdict) = self.clock.poll_verdict() {
             self.mail_others(|| Mail::Clock(verdict));
@@ -60,7 +56,7 @@ impl Core {
             self.gateway.handle_view(self.now);
         }
         for (from, reply, ask) in self.hold.release(self.now.mono) {
-            self.take_ask(&from, reply, ask);
+            self.take_copy_request(&from, reply, ask);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Relays requests whose owner this node cannot reach, although other nodes may. A third node serves
 //! such a request like one of a client, and does not relay it again.
 //!
-//! This is the fallback of tunnels. Open rings and old peers have none, and on a busy host the failure
+//! This is the fallback of tunnels. Open rings have none, and on a busy host the failure
 //! detector may open one only after the request's deadline.
 //!
 //! A relayed write must not replace the client's next one, and with `minority = refuse` must not be applied twice. So
@@ -114,12 +114,12 @@ impl Gateway {
         let operation = self.operations.at(index);
         let mut answer = match message {
             Message::Answer(answer) => answer,
-            Message::Late { .. } => {
+            Message::Late(_) => {
                 // Its clock is ahead. Relay the request again, with a time that suits this clock.
                 operation.relay_at = cx.now.mono;
                 return self.back_off(index, cx.now);
             }
-            // Only a node that does not know the flag `RELAYED` sends another message.
+            // A host that has shut this one out answers `NotOwner`.
             _ => return self.pause(index, cx),
         };
         // The third node repeats a repeatable write after a timeout. Its first attempt may then still be on its way.

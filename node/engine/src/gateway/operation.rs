@@ -542,7 +542,7 @@ impl Operations {
 
     /// The operation whose present attempt was sent with this id.
     pub(super) fn sent_as(&self, id: RequestId) -> Option<u16> {
-        match ids::released(id) {
+        match ids::plain(id) {
             id if id.tag() == TAG_MEMBER => self.find(*self.by_former_id.get(&id)?),
             id => self.find(id),
         }

@@ -66,7 +66,7 @@ impl Gateway {
         let (terms, relay_at) = self.terms(member.asker, None, since);
         let mut operation = self.operation(terms, request, relay_at);
         // The owner's answer names the id of the member, and has to find the operation.
-        operation.former_id = Some(ids::released(id));
+        operation.former_id = Some(ids::plain(id));
         operation.route = FIRST_ROUTE;
         let index = self.operations.insert(operation);
         self.order
@@ -128,22 +128,20 @@ impl Gateway {
     }
 
     /// Whether a frame that has waited for a path may still leave. It may not if one of its requests was given up,
-    /// because that request could take effect after a later one. Nor may it if the peer no longer takes this kind of
-    /// frame, as after a restart with another release. The other requests of the frame are then sent anew.
+    /// because that request could take effect after a later one. Nor may a request batch if the peer is down.
+    /// The other requests of the frame are then sent anew.
     pub(crate) fn wants(&mut self, frame: &Frame<'_>, to: &NodeName, cx: &mut Context<'_>) -> bool {
         let kind = frame.header.kind;
-        if !matches!(kind, kind::REQUEST_BATCH | kind::BATCH) {
+        if kind != kind::REQUEST_BATCH {
             let is_request = kind::is_on_key(kind) || kind == kind::LOOKUP;
             return !is_request || self.waiting_for(frame.header.request, to).is_some();
         }
-        let (ids, is_taken) = (
-            request_batch::ids(kind, frame.body),
-            self.slot_map.kind(to) == Some(kind),
-        );
+        let ids = Vec::from_iter(request_batch::entries(frame.body).map(|it| it.id));
+        let is_up = self.slot_map.has(to);
         let waits = |&id: &_| {
             self.request_batches.member(id).is_some() || self.waiting_for(id, to).is_some()
         };
-        let is_wanted = is_taken && ids.iter().all(waits);
+        let is_wanted = is_up && ids.iter().all(waits);
         for id in ids.into_iter().filter(|_| !is_wanted) {
             self.promote(id, cx.router);
             if let Some(index) = self.waiting_for(id, to) {

@@ -11,7 +11,7 @@
 use std::collections::VecDeque;
 use std::mem;
 
-use proto::codec::{self, DecodeError, batch, kind, request_batch};
+use proto::codec::{self, DecodeError, batch, request_batch};
 use proto::frame::Frame;
 use proto::message::{Request, RequestId};
 use proto::peer::NodeName;
@@ -22,7 +22,7 @@ use super::operation::{READ_TIMEOUT_MIN, WRITE_LIMIT, limit_ms};
 use super::order::OrderingKey;
 use super::pipeline::FIRST_ROUTE;
 use super::{Context, Gateway, add_route, is_for_broker};
-use crate::ids::{self, DIRECT, TAG_BATCHED, TAG_MEMBER};
+use crate::ids::{DIRECT, TAG_BATCHED, TAG_MEMBER};
 use crate::outbox::Outbox;
 use crate::request::{Asker, StringReaders};
 
@@ -145,7 +145,7 @@ impl Gateway {
     ) -> Result<(), DecodeError> {
         for frame in batch::frames(body) {
             let Frame { header, body, .. } = frame?;
-            if let Ok(answer) = &mut codec::decode_success(&self.params, header.kind, body)
+            if let Ok(answer) = &mut codec::decode_success(&self.params, &header, body)
                 && let Some((request_batch, member)) = self.request_batches.member(header.request)
                 && request_batch.host == *from
             {
@@ -156,7 +156,7 @@ impl Gateway {
                 self.request_batches.remove(header.request);
             } else {
                 // Any other answer needs an operation, so `handle_answer` first promotes a member.
-                let message = codec::decode(&self.params, header.kind, body)?;
+                let message = codec::decode(&self.params, &header, body)?;
                 self.handle_answer(header.request, from, message, cx);
             }
         }
@@ -237,8 +237,7 @@ impl Gateway {
         }
     }
 
-    /// Sends the request batches that have not left. A host of an earlier release gets them in
-    /// the older frame of `codec::batch`.
+    /// Sends the request batches that have not left.
     pub(super) fn send_batches(&mut self, outbox: &mut Outbox) {
         let (requests, request_batches) = (self.len(), &mut self.request_batches);
         while let Some(request_batch) = request_batches
@@ -255,14 +254,9 @@ impl Gateway {
                 );
             }
             // A host that is down by now has lost its requests already.
-            if let Some(kind) = self.slot_map.kind(&request_batch.host) {
+            if self.slot_map.has(&request_batch.host) {
                 let out = outbox.frames_to(&request_batch.host);
-                match kind {
-                    kind::BATCH => {
-                        request_batch::append_as_batch(out, &request_batch.frame, ids::released);
-                    }
-                    _ => out.extend_from_slice(&request_batch.frame),
-                }
+                out.extend_from_slice(&request_batch.frame);
             }
             request_batches.unsent += 1;
             // Only members need the buffer once it has left.

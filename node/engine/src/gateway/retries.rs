@@ -24,7 +24,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use proto::chord::Router;
-use proto::codec::kind;
 use proto::id::Id;
 use proto::message::{Answer, FailureCode, ReplyTo, Request};
 use proto::peer::{NodeName, Peer, RingParams};
@@ -45,9 +44,9 @@ impl Gateway {
     pub(crate) fn handle_lost(&mut self, host: &NodeName, was_up: bool, cx: &mut Context<'_>) {
         // Later attempts must not join a request batch for the path that has ended.
         self.close_batches(host);
-        // An earlier release passes writes on without permission, so they may outlive that peer. A peer that is down
-        // already has no features any more, and counts as such a release. That only lengthens the wait.
-        let is_old = self.slot_map.kind(host) != Some(kind::REQUEST_BATCH);
+        // A peer that is down already may have had a write for longer than this path. So the write waits like one that
+        // was passed on, which protects the order of its connection.
+        let is_down = !self.slot_map.has(host);
         for index in self.operations_at(host, cx.router) {
             let operation = self.operations.at(index);
             // No answer can come, so the wait ends with the time limit. A second loss must not shorten it again.
@@ -56,7 +55,7 @@ impl Gateway {
                 self.sweep.expect(operation.until);
             }
             operation.attempt.is_stranded |= was_up && operation.is_write();
-            operation.history.may_be_passed_on |= was_up && is_old;
+            operation.history.may_be_passed_on |= was_up && is_down;
             // A read changes nothing, and a write on a path that was never up has not left. So these are sent again.
             if !operation.attempt.is_stranded {
                 operation.route.timeouts = operation.route.timeouts.saturating_add(1);
@@ -70,7 +69,7 @@ impl Gateway {
     /// it may have passed them on.
     pub(crate) fn handle_down(&mut self, host: &NodeName, is_dead: bool, cx: &mut Context<'_>) {
         // This forgets the peer's open request batches too.
-        self.slot_map.set_features(host, 0);
+        self.slot_map.set_cores(host, 0);
         self.sending.remove(host);
         for index in self.operations_at(host, cx.router) {
             let operation = self.operations.at(index);
@@ -84,8 +83,8 @@ impl Gateway {
         if is_dead {
             self.stragglers.forget_host(host);
         }
-        // A held write may have come through that peer. Its gateway, if of an earlier release, now waits no longer, so
-        // the write could be applied after the client's next one.
+        // A held write may have come through that peer. Its answer could then reach no client, so it ends here instead
+        // of being applied late.
         for index in self.operations.select(|it| it.is_held() && it.is_write()) {
             self.send_back(index, cx);
         }

@@ -1,9 +1,7 @@
-//! The hosts that take request batches, and the host that the arc cache names for each slot.
+//! The hosts to which a path is up, and the host that the arc cache names for each slot.
 //! It spares a request the searches in the routing view and the arc cache.
 
 use proto::chord::Router;
-use proto::codec::{batch, kind, request_batch};
-use proto::message::stream::streams_of;
 use proto::peer::NodeName;
 use proto::slot::{SLOTS, Slot};
 use storage::store::prefetch;
@@ -19,33 +17,23 @@ pub(crate) struct SlotMap {
 
 pub(super) struct Host {
     pub(super) name: NodeName,
-    kind: u8,
     /// The number of the last request batch for each of its cores. Further requests may join that batch until it is
     /// sent.
     pub(super) request_batches: Vec<Option<u64>>,
 }
 
 impl SlotMap {
-    /// Takes the feature bits of a host when a path to it is up. With 0, the host is forgotten. A host that does not
-    /// tell its number of cores is left out too, because each request batch is for one core.
-    pub(crate) fn set_features(&mut self, name: &NodeName, features: u64) {
+    /// Takes the number of a host's cores when a path to it is up. With 0, the host is forgotten.
+    pub(crate) fn set_cores(&mut self, name: &NodeName, cores: u8) {
         if let Some(place) = self.place(name) {
             self.hosts.swap_remove(place);
             // The removal has given another host this place, so the cached places could name the wrong host.
             self.places.clear();
         }
-        let (name, request_batches) = (name.clone(), vec![None; streams_of(features).into()]);
-        if features & batch::FEATURE_BATCHES != 0 && !request_batches.is_empty() {
-            let is_old = features & request_batch::FEATURE_REQUEST_BATCHES == 0;
-            let kind = if is_old {
-                kind::BATCH
-            } else {
-                kind::REQUEST_BATCH
-            };
+        if cores > 0 {
             self.hosts.push(Host {
-                name,
-                kind,
-                request_batches,
+                name: name.clone(),
+                request_batches: vec![None; cores.into()],
             });
         }
     }
@@ -54,9 +42,9 @@ impl SlotMap {
         self.hosts.iter().position(|it| it.name == *name)
     }
 
-    /// The kind of the frames in which a host takes request batches.
-    pub(crate) fn kind(&self, name: &NodeName) -> Option<u8> {
-        Some(self.hosts[self.place(name)?].kind)
+    /// Whether a path to a host is up.
+    pub(super) fn has(&self, name: &NodeName) -> bool {
+        self.place(name).is_some()
     }
 
     #[inline]

@@ -11,7 +11,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use proto::codec::kind;
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
@@ -61,10 +60,8 @@ impl Gateway {
         let Some(peer) = operation.peer().filter(|_| is_under_way) else {
             return;
         };
-        // A direct write cannot get beyond this peer. A peer without request batches runs an earlier release, which
-        // passes writes on without permission.
-        let is_direct = !operation.history.may_be_passed_on
-            && self.slot_map.kind(peer) == Some(kind::REQUEST_BATCH);
+        // A direct write cannot get beyond this peer. That is only certain while its path is up.
+        let is_direct = !operation.history.may_be_passed_on && self.slot_map.has(peer);
         let wait = Duration::from_millis(SKEW_MS_MAX + SLEW_MS);
         let until = match given_up {
             _ if planted::takes(Shortcut::NoWaitForSlowClock) => return,

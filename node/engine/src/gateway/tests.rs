@@ -7,7 +7,6 @@ mod pipelines;
 
 use std::time::Duration;
 
-use proto::codec::request_batch::FEATURE_REQUEST_BATCHES;
 use proto::key::Key;
 use proto::message::{
     Action, Answer, Change, Condition, Edit, Expiry, FailureCode, Request, Returned,
@@ -31,11 +30,6 @@ fn ring(needs_majority: bool, nth_key: usize) -> (TestNet, Key) {
     let key = net.keys_of(OWNER.0)[nth_key];
     assert_eq!(value(&mut net, key), None);
     (net, key)
-}
-
-/// The features of the last release without request batches.
-fn old_features(net: &TestNet) -> u64 {
-    net.plan().hello(0).features & !FEATURE_REQUEST_BATCHES
 }
 
 /// The owner executes a pipeline, and its link to the gateway breaks before the answers have left.

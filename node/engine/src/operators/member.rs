@@ -96,7 +96,7 @@ pub struct HostStatus {
     pub slots_without_room: u64,
 }
 
-/// The fields of `host` in `/ring` that come from a node's report. Older versions send none.
+/// The fields of `host` in `/ring` that come from a node's report.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct HostReport {
     /// Its own setting.

@@ -17,9 +17,9 @@ use storage::store::prefetch_start;
 
 use super::effect::{Demand, RoomEvent};
 use crate::cluster::clock::Verdict;
-use crate::cluster::formats::Format;
 use crate::request::{Asker, Terms, Ticket};
 use crate::values::{Answers, Span, Values, give_room};
+use proto::message::level::Format;
 
 /// All that a core has for another one at the end of a turn.
 #[derive(Debug, Default)]

@@ -11,14 +11,14 @@ use proto::copy_rules::Zone;
 use proto::key::Key;
 use proto::message::ReplyTo;
 use proto::message::copies::Copied;
+use proto::message::copies::{ExchangeId, Request, Response};
 use proto::message::level::FormatLevel;
-use proto::message::probe::{Confirmed, Probes};
+use proto::message::round::{Confirmed, Probes};
 use proto::message::round::{RoundAnswer, RoundProbe};
 use proto::message::stream::Span;
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
-use replication::message::{ExchangeId, Request, Response};
 use replication::{CopiesReport, Output, Replica, SharedView};
 use storage::shard::Shard;
 use storage::store::{Probe, to_warm};
@@ -269,7 +269,7 @@ impl Owner {
 
     /// The ring has this level, or had it once.
     pub(crate) fn handle_level(&mut self, level: FormatLevel, now: Now) {
-        self.may_evict = level.writes_format_3();
+        self.may_evict = level.writes_format();
         self.memberships
             .handle_level(level, &mut self.replica, &mut self.shard, now);
         self.update_is_alone();

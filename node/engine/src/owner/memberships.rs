@@ -129,8 +129,8 @@ impl Memberships {
 
     fn apply(&mut self, replica: &mut Replica, shard: &mut Shard, now: Now) {
         let before = self.applied.replace(self.level);
-        let has_memberships = self.level.refuses_old();
-        // A founder that has joined an older ring logs no memberships at its upgrade, and neither
+        let has_memberships = self.level.is_agreed();
+        // A founder that has joined a ring of format 2 logs no memberships at its upgrade, and neither
         // does a host that knew no level.
         let is_own_ring = self.level == FormatLevel::New || before == Some(FormatLevel::Founding);
         let founds = self.is_founder && is_own_ring && !shard.has_memberships();
@@ -140,7 +140,7 @@ impl Memberships {
             replica.end_memberships(shard, now);
         }
         if has_memberships && before == Some(FormatLevel::Compatible) {
-            // Memberships from before the ring gave way to an older one say nothing about its copies now.
+            // Memberships from before the ring gave way to one of format 2 say nothing about its copies now.
             for slot in Slot::all() {
                 if *shard.hard_state(slot) != HardState::BLANK {
                     shard.set_hard_state(slot, HardState::BLANK);

@@ -349,6 +349,6 @@ impl Owner {
 
     /// Whether a missing record means that the key is absent.
     fn is_known(&self, key: &Key) -> bool {
-        !self.replica.protocol().may_doubt() || self.serves(|| key.slot())
+        !self.replica.protocol().logs_memberships() || self.serves(|| key.slot())
     }
 }

@@ -22,7 +22,7 @@ pub(crate) struct Room {
     pub(crate) short_bytes: usize,
     /// The bytes that long answers may still take in this turn. `None` is no limit.
     of_turn: Option<usize>,
-    /// The bytes that the answers to the last batch of a gateway may still take. An older program sets no limit.
+    /// The bytes that the answers to the last batch of a gateway may still take.
     pub(crate) of_batch: Option<usize>,
     /// The requests of this node's clients that have room of their own.
     granted: Vec<Terms>,

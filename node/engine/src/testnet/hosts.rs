@@ -76,11 +76,6 @@ impl TestNet {
         self.hosts[host].note_new_time();
     }
 
-    /// Sets the features that a host announces on its next links.
-    pub fn set_features(&mut self, host: usize, features: u64) {
-        self.hosts[host].hello.features = features;
-    }
-
     pub fn disk(&mut self, (host, core): Place) -> &mut MemoryDisk {
         &mut self.hosts[host].disks[usize::from(core)]
     }

@@ -206,24 +206,13 @@ impl TestNet {
         }
     }
 
-    /// Gives a core the Hello of a peer. Returns whether the core runs and accepts it.
+    /// Gives a core the Hello of a peer. Returns whether the core runs.
     fn meet(&mut self, place: Place, peer: usize, is_dialled: bool) -> bool {
         let hello = self.hosts[peer].hello.clone();
         let Some((core, now)) = self.wake(place) else {
             return false;
         };
-        core.note_time(now);
-        if let Err(too_old) = core.handle_hello(&hello.name, hello.features, is_dialled) {
-            self.closed.push(too_old.to_string());
-            return false;
-        }
-        core.handle_zone(&hello.name, hello.copies.zone, now);
-        if is_dialled {
-            core.note_copies_wanted(&hello.name, hello.copies.replication, now);
-            if let Some(ring) = core.ring_mut() {
-                ring.handle_hello(&hello);
-            }
-        }
+        core.handle_hello(&hello, is_dialled, now);
         true
     }
 

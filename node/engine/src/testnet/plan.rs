@@ -4,18 +4,9 @@
 use std::time::Duration;
 
 use proto::chord::{ChordConfig, FoundingRule, Pace, RouterConfig};
-use proto::codec::batch::FEATURE_BATCHES;
-use proto::codec::request_batch::FEATURE_REQUEST_BATCHES;
 use proto::copy_rules::{CopyRules, Zone};
-use proto::founding_id::FEATURE_FOUNDING_ID;
+use proto::features;
 use proto::key::Key;
-use proto::message::level::{
-    FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, FEATURE_MAJORITY,
-};
-use proto::message::peers::{FEATURE_LOANS, FEATURE_PEERS, FEATURE_PROBATION};
-use proto::message::report::{FEATURE_HANG_REPORTS, FEATURE_REPORTS};
-use proto::message::round::FEATURE_ROUNDS;
-use proto::message::stream::feature_streams;
 use proto::message::{Hello, Role};
 use proto::peer::{NodeName, RingParams};
 use proto::slot::SlotSet;
@@ -41,8 +32,6 @@ pub struct Plan {
     pub sync: Option<SyncPolicy>,
     /// The ring has only these slots. By default they are those of the first [`KEYS`] keys of [`key`].
     pub slots: SlotSet,
-    /// The features of the hosts' release.
-    pub features: u64,
     /// The disk with which each core begins.
     pub disk: MemoryDisk,
     /// Changes further settings of each core.
@@ -69,7 +58,6 @@ impl Plan {
             copies: 3,
             sync: Some(SyncPolicy::Always),
             slots: (0..KEYS).map(|number| key(number).slot()).collect(),
-            features: FEATURES | feature_streams(cores),
             disk: MemoryDisk::default(),
             adjust: |_| {},
         }
@@ -155,9 +143,9 @@ impl Plan {
                 tombstone_age_s: (config.shard.tombstone_age_ms / 1_000) as u32,
                 zone: config.copies.zone,
             },
-            features: self.features
+            features: features::of_node(self.cores)
                 | if self.needs_majority {
-                    FEATURE_MAJORITY
+                    features::MAJORITY
                 } else {
                     0
                 },
@@ -235,18 +223,5 @@ pub fn params() -> RingParams {
 }
 
 pub const KEYS: usize = 200;
-
-const FEATURES: u64 = FEATURE_FORMAT_3
-    | FEATURE_FORMAT_4
-    | FEATURE_FORMAT_5
-    | FEATURE_REPORTS
-    | FEATURE_HANG_REPORTS
-    | FEATURE_PEERS
-    | FEATURE_PROBATION
-    | FEATURE_LOANS
-    | FEATURE_FOUNDING_ID
-    | FEATURE_ROUNDS
-    | FEATURE_BATCHES
-    | FEATURE_REQUEST_BATCHES;
 
 const FOUNDING_MS: u64 = 10_000;

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use proto::message::level::FEATURE_FORMAT_3;
 use proto::message::{Answer, Request};
 use proto::peer::NodeName;
 use replication::ReplicaConfig;
@@ -12,12 +11,10 @@ use super::{Hold, Plan, TestNet, key};
 use crate::cluster::peers::PeerState;
 use crate::core::CoreConfig;
 
-/// The ring of `init`, and its opposite: one copy, no majority, no log, and the links of the oldest
-/// release with names. The output of a failed test ends with its mode.
+/// The ring of `init`, and its opposite: one copy, no majority and no log. The output of a failed test ends with its mode.
 pub(crate) fn plans(hosts: usize, cores: u8) -> impl Iterator<Item = Plan> {
     let plain = Plan {
         copies: 1,
-        features: FEATURE_FORMAT_3,
         ..Plan::without_init(hosts, cores)
     };
     let modes = [("init", Plan::new(hosts, cores)), ("plain", plain)];

@@ -18,8 +18,8 @@ use proto::peer::NodeName;
 
 use crate::host::Host;
 use crate::host::context::Context;
-use crate::message::{ExchangeId, Request, Response};
 use crate::unhashed::Unhashed;
+use proto::message::copies::{ExchangeId, Request, Response};
 
 /// The side of the named host.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

@@ -16,9 +16,9 @@ use proto::message::group::Holding;
 use proto::peer::NodeName;
 use proto::rank::{Rank, RankState};
 
-use crate::message::CopyInfo;
 use crate::rules::known::{Criteria, Verdict, Votes};
 use crate::rules::ranked::{self, Choice};
+use proto::message::copies::CopyInfo;
 
 /// The answers to one claim, the claimant's own among them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]

@@ -26,10 +26,10 @@ use proto::rank::Rank;
 use super::evidence::Evidence;
 use crate::host::Host;
 use crate::host::context::Context;
-use crate::message::Request;
 use crate::repair::{Repair, floors};
 use crate::rules::known::Verdict;
 use crate::unhashed::Unhashed;
+use proto::message::copies::Request;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Group {

@@ -25,12 +25,12 @@ use super::Host;
 use super::hang::DiskState;
 use super::scheduler::Work;
 use crate::copies::Copies;
-use crate::message::{ExchangeId, Request, Response};
 use crate::output::Output;
 use crate::rules::Protocol;
 use crate::rules::ranked::{self, Tip};
 use crate::stream::Stream;
 use crate::stream::outbox::intern;
+use proto::message::copies::{ExchangeId, Request, Response};
 
 /// All that a step of one slot may read and change besides the slot's machines.
 pub(crate) struct Context<'a> {

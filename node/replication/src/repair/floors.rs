@@ -18,7 +18,7 @@ use storage::store::record::Record;
 
 use super::records::LONG_AGO_MS;
 use crate::host::context::Context;
-use crate::message::Response;
+use proto::message::copies::Response;
 
 /// Sends the floor of this host's copy. Call this before `Held` or `Listed`, which the receiver judges by that floor.
 pub(crate) fn tell(to: ReplyTo, cx: &mut Context<'_>) {

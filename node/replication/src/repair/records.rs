@@ -4,21 +4,21 @@
 //! the asking host's time, are left out of all lists, so that it does not matter when a host removes them. An *entry*
 //! describes a record without its value, and a *page* has all entries of a range of keys.
 
-use proto::key::Key;
+use proto::key::KeyRange;
+use proto::key::{KEY_BYTES, Key};
 use proto::message::copies::{Copied, Entry};
 use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::{Version, stamp_at};
 use storage::slice::Slice;
+use storage::store::Newest;
 use storage::store::copied::{copy_of, entry_of, record_of};
 use storage::store::record::{Record, is_expired};
-use storage::store::{KeyRange, Newest};
 
 use crate::copies::Copies;
 use crate::host::window::MESSAGE_RECORD_BYTES_MAX;
-use crate::message::Response;
-use crate::wire;
+use proto::message::copies::Response;
 
 /// The first page of a range, in the order of the keys, and the key up to which it is complete. `None` is the end of
 /// the slot. Among many ended or flushed records, a page ends early and may be empty.
@@ -93,7 +93,7 @@ pub(crate) fn fetch(
         let Some(copied) = found.or_else(|| absent(*key)) else {
             continue;
         };
-        bytes += wire::size(&record_of(&copied));
+        bytes += size(&record_of(&copied));
         if bytes > MESSAGE_RECORD_BYTES_MAX && !records.is_empty() {
             return (records, used);
         }
@@ -104,7 +104,13 @@ pub(crate) fn fetch(
 
 /// The bytes that records take in a message.
 pub(crate) fn bytes(records: &[Copied]) -> usize {
-    records.iter().map(|it| wire::size(&record_of(it))).sum()
+    records.iter().map(|it| size(&record_of(it))).sum()
+}
+
+/// The approximate bytes of a record in a message, by which a repair limits its messages and its rate.
+fn size(record: &Record<'_>) -> usize {
+    const OVERHEAD_BYTES: usize = KEY_BYTES + 40;
+    record.content_bytes() + OVERHEAD_BYTES
 }
 
 /// The keys of which `one` has a newer record than `other`, or the same one with a later end. Both

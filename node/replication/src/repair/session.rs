@@ -28,9 +28,9 @@ use storage::wal::names::Lsn;
 use super::{floors, mirror, records};
 use crate::host::Host;
 use crate::host::context::Context;
-use crate::message::{Authority, Request, Response};
 use crate::rules::ranked;
 use crate::unhashed::Unhashed;
+use proto::message::copies::{Authority, Request, Response};
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct SyncSession {
@@ -321,7 +321,8 @@ impl SyncSession {
     /// the rest of this host's copy fits into one stride.
     fn skip(&mut self, cx: &mut Context<'_>) {
         self.range.1 = cx.copies.bound(cx.slot, self.range.0, self.span);
-        if !cx.protocol().skips_equal_ranges() || self.range.1.is_none() && self.span == 1 {
+        // A host without memberships refuses to compare a range.
+        if !cx.protocol().logs_memberships() || self.range.1.is_none() && self.span == 1 {
             return self.list(cx);
         }
         let request = Request::CompareRange {

@@ -23,10 +23,11 @@ use storage::wal::names::Lsn;
 
 use super::Replica;
 use crate::copies::Copies;
-use crate::message::{Authority, Response};
+use crate::output::about_slot;
 use crate::slot::follower::Requester;
 use crate::stream::route::PeerId;
-use crate::wire::{self, unstreamed};
+use proto::message::copies::{Authority, Response};
+use storage::store::copied::unstreamed;
 
 /// A record of a stream, the rank that its sender expects before it, and the hash by which the store finds its key. The
 /// rank is `None` in a ring without ranks.
@@ -48,7 +49,7 @@ impl Replica {
         );
         // This precedes the acknowledgement, so the sender knows it before its clients send their next writes.
         if copies.is_overfull() && self.protocol().writes_need_majority() {
-            let to = wire::about_memory(to, read(0, copies).0.slot);
+            let to = about_slot(to, read(0, copies).0.slot);
             self.host.outbox.reply(to, Response::Overfull(true));
         }
         let (mut at, count) = (0, span.count as usize);
@@ -182,7 +183,7 @@ impl Replica {
         let first @ (
             Streamed {
                 slot,
-                member,
+                vnode,
                 owner_term,
                 mut is_continued,
                 ..
@@ -204,13 +205,13 @@ impl Replica {
             return (is_stored, len);
         }
         // An `Ack` has no reason for a refusal, so the step sends one to the sender's slot in a separate answer.
-        let requester = (from, wire::about_slot(to, slot));
+        let requester = (from, about_slot(to, slot));
         let records = [&[unstreamed(&first.0)], &others[..]].concat();
         self.step(slot, copies, now, |state, cx| {
             if state.admit_stream(
                 requester,
                 Authority {
-                    vnode: member,
+                    vnode,
                     owner_term,
                     expected,
                 },
@@ -245,7 +246,7 @@ impl Replica {
         record
             .0
             .owner_term
-            .take_if(|_| !self.protocol().checks_terms());
+            .take_if(|_| !self.protocol().logs_memberships());
         record
     }
 }

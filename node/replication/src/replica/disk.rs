@@ -23,7 +23,7 @@ use crate::copies::Copies;
 use crate::host::Host;
 use crate::host::hang::DiskState;
 use crate::host::reach::RECHECK_PAUSE;
-use crate::message::Request;
+use proto::message::copies::Request;
 
 impl Replica {
     /// The time without progress after which a disk hangs.
@@ -68,7 +68,7 @@ impl Replica {
     /// the file system copies on write, a later batch fails, and the outcomes of its writes would be unknown.
     #[cold]
     pub fn note_full_disk(&mut self, copies: &impl Copies, now: Now) {
-        if self.protocol().delegates_when_full() && self.host.room.note_own(true, now.mono) {
+        if self.protocol().logs_memberships() && self.host.room.note_own(true, now.mono) {
             self.recheck_now(copies, now);
         }
     }
@@ -127,7 +127,7 @@ impl Replica {
         }
     }
 
-    /// Takes [`Response::Overfull`](crate::message::Response::Overfull).
+    /// Takes [`Response::Overfull`](proto::message::copies::Response::Overfull).
     pub(super) fn take_overfull(
         &mut self,
         from: &NodeName,

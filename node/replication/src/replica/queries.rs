@@ -213,7 +213,7 @@ impl Replica {
             && self.slots.doubtful.is_empty()
             && self.slots.shared.is_empty()
             && !self.protocol().writes_need_majority()
-            && !(self.host.departure.is_leaving && self.protocol().remembers_groups())
+            && !(self.host.departure.is_leaving && self.protocol().logs_memberships())
     }
 
     /// Whether other hosts may go on without this one. They need not be in its view of the ring.
@@ -222,7 +222,7 @@ impl Replica {
         // A membership can name hosts that the view lacks, as in a partition. A slot is `shared` if its group has other
         // hosts, or if it has learners.
         self.places().has_others()
-            || self.protocol().remembers_groups()
+            || self.protocol().logs_memberships()
                 && !(self.serves_all_slots() && self.slots.shared.is_empty())
     }
 

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use proto::message::ReplyTo;
-use proto::message::probe::{Confirmed, Probes};
+use proto::message::round::{Confirmed, Probes};
 use proto::message::round::{RoundAnswer, RoundProbe};
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
@@ -19,11 +19,10 @@ use proto::time::Now;
 
 use super::Replica;
 use crate::copies::Copies;
-use crate::message::Response;
+use crate::output::about_slot;
 use crate::rounds::Question;
-use crate::rounds::voters::Link;
 use crate::stream::route::PeerId;
-use crate::wire;
+use proto::message::copies::Response;
 
 impl Replica {
     /// Makes promises to the owners that ask for them, and reads from leases if it `uses_leases`. Call
@@ -181,13 +180,7 @@ impl Replica {
         self.host.reach.note_answer(from, now.mono);
         let peer = self.host.outbox.senders.id(from);
         // The witness of a tunnel may have named the cores of an earlier process.
-        self.set_link(
-            peer,
-            Link {
-                cores: answer.cores,
-                ..self.host.rounds.link(peer)
-            },
-        );
+        self.set_cores(peer, answer.cores);
         self.settle_reads();
         self.host
             .rounds
@@ -195,45 +188,30 @@ impl Replica {
         self.after_answers(copies, now);
     }
 
-    /// Answers the probes of an owner, which passes the result to [`Replica::handle_confirmed`]. A
-    /// slot that has a later term here is answered with that term.
-    ///
-    /// Unlike a round, this asks for no membership. Only an owner of a release without rounds confirms reads by this
-    /// answer, and it gets the one that its own release would give.
+    /// Tells an owner each of its slots that has a later term here. The owner passes the result to
+    /// [`Replica::handle_confirmed`].
     pub fn handle_probes(
         &mut self,
         to: ReplyTo,
         probes: &Probes,
         copies: &impl Copies,
     ) -> Confirmed {
-        let mut slots = Vec::with_capacity(probes.slots.len());
         for &(slot, term) in &probes.slots {
             let own = copies.hard_state(slot).term;
-            if own == term {
-                slots.push(slot);
-            } else if own > term {
-                let to = wire::about_slot(to, slot);
-                self.host.outbox.reply(to, Response::Outdated(own));
+            if own > term {
+                self.host
+                    .outbox
+                    .reply(about_slot(to, slot), Response::Outdated(own));
             }
         }
         let round = probes.round;
-        Confirmed { round, slots }
+        Confirmed { round }
     }
 
-    /// Handles a replica's answer to probes.
-    pub fn handle_confirmed(
-        &mut self,
-        from: &NodeName,
-        confirmed: &Confirmed,
-        copies: &mut impl Copies,
-        now: Now,
-    ) {
+    /// Notes that a replica has answered probes.
+    pub fn handle_confirmed(&mut self, from: &NodeName, copies: &mut impl Copies, now: Now) {
         self.host.reach.note_answer(from, now.mono);
-        let peer = self.host.outbox.senders.id(from);
         self.settle_reads();
-        self.host
-            .rounds
-            .handle_confirmed(peer, confirmed, now.mono, |slot| self.slots.end_read(slot));
         self.after_answers(copies, now);
     }
 
@@ -256,12 +234,12 @@ impl Replica {
     }
 
     /// Other cores of a peer may have to confirm the reads from now on.
-    pub(super) fn set_link(&mut self, peer: PeerId, link: Link) {
-        if self.host.rounds.link(peer) == link {
+    pub(super) fn set_cores(&mut self, peer: PeerId, cores: u8) {
+        if self.host.rounds.cores(peer) == cores {
             return;
         }
         self.settle_reads();
-        self.host.rounds.reset(peer, link);
+        self.host.rounds.reset(peer, cores);
         self.host.void_routes();
         for slot in self.host.rounds.slots() {
             let stream = self.slots.routed(slot, &mut self.host);

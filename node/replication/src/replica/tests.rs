@@ -19,8 +19,8 @@ use storage::wal::settings::{LogConfig, SEGMENT_BYTES_MIN, SyncPolicy};
 
 use super::*;
 use crate::host::reach::TIMER_PAUSE;
-use crate::message::{Authority, CopyInfo};
 use crate::repair::session::Stage;
+use proto::message::copies::{Authority, CopyInfo};
 
 /// A host with a copy of one slot.
 struct TestHost {

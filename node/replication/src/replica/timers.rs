@@ -18,8 +18,8 @@ use super::Replica;
 use crate::claim::evidence::Evidence;
 use crate::copies::Copies;
 use crate::host::reach::{RECHECK_PAUSE, TIMER_PAUSE};
-use crate::message::Request;
 use crate::slot::{Loss, SlotState};
+use proto::message::copies::Request;
 
 impl Replica {
     /// Call this at the time given by [`Replica::poll_timeout`]. Returns the hosts that have missed a

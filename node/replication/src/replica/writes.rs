@@ -18,11 +18,10 @@ use storage::wal::names::Lsn;
 
 use super::Replica;
 use crate::copies::Copies;
-use crate::message::{Authority, Request};
-use crate::rounds::voters::Link;
 use crate::slot::Loss;
 use crate::stream::queue::Delivery;
 use crate::stream::route::Peers;
+use proto::message::copies::{Authority, Request};
 
 impl Replica {
     /// Whether a host that gets the writes of a slot has too many bytes left to acknowledge. A host that has made no
@@ -121,9 +120,8 @@ impl Replica {
         Peers::from_slice(&self.slots.routed(slot, &mut self.host).route().targets)
     }
 
-    /// This core's path to a host is up. The host takes one stream for each of its `cores`. With 0, it gets each write
-    /// as a `Store`. It `has_rounds` if its release confirms reads by rounds.
-    pub fn handle_link(&mut self, host: &NodeName, cores: u8, has_rounds: bool) {
+    /// This core's path to a host is up. The host takes one stream for each of its `cores`.
+    pub fn handle_link(&mut self, host: &NodeName, cores: u8) {
         let outbox = &mut self.host.outbox;
         let peer = outbox.senders.id(host);
         let former = outbox.senders.cores(peer);
@@ -131,7 +129,7 @@ impl Replica {
         // A route names the core of each target that gets the slot's writes, so a new count voids all routes.
         self.host.reach.route_version.0 += u64::from(outbox.senders.cores(peer) != former);
         self.host.rounds.handle_new_link(peer);
-        self.set_link(peer, Link { cores, has_rounds });
+        self.set_cores(peer, cores);
     }
 
     /// Whether this host answers for a slot, and its writes concern other hosts.

@@ -60,6 +60,18 @@ pub(super) enum Need {
     All,
 }
 
+/// A voter that could be asked. The least ones are, so the fields are in the order of their weight.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    is_far: bool,
+    /// A voter that is asked anyway costs no probe.
+    costs_probe: bool,
+    /// A voter that gets a frame anyway costs no packet.
+    costs_packet: bool,
+    delay: Duration,
+    id: VoterId,
+}
+
 impl Quorum {
     pub(super) fn new(majorities: Majorities) -> Self {
         Self {
@@ -84,15 +96,6 @@ impl Quorum {
                 lacking == 0
             }) || planted::takes(Shortcut::RemovedPeerCounts) && voters.all.iter().any(&has)
         })
-    }
-
-    /// The slots of the reads that need a later round than this one.
-    pub(super) fn slots_after(&self, round: u64) -> impl Iterator<Item = Slot> {
-        self.waits
-            .iter()
-            .rev()
-            .take_while(move |it| it.round > round)
-            .map(|it| it.slot)
     }
 
     /// Call this when another read has become the first one, so that it gets the full time to wait.
@@ -122,32 +125,25 @@ impl Quorum {
             let near = nearest.unwrap_or_default() * 2 + NEAR_TIME;
             let is_renewed =
                 |it: &Voter| need == Need::Renewal && now < it.asked.at + LEASE_TIME / 2;
-            // The first `needed` voters in this order are asked, and false sorts first. A voter with rounds is best,
-            // because only it can give a lease. Among the near voters, one that is asked anyway costs no probe, and one
-            // that gets a frame anyway costs no packet.
-            let mut ranked = SmallVec::<[_; 4]>::from_iter(ids.iter().map(|id| {
-                let (voter, delay) = (&voters[*id], voters[*id].delay(now));
-                let is_asked = chosen.contains(id) || is_renewed(voter);
-                (
-                    !voter.link.has_rounds,
-                    delay > near,
-                    !is_asked,
-                    !gets_frame(voter.peer),
+            let mut ranked = SmallVec::<[_; 4]>::from_iter(ids.iter().map(|&id| {
+                let (voter, delay) = (&voters[id], voters[id].delay(now));
+                Candidate {
+                    is_far: delay > near,
+                    costs_probe: !chosen.contains(&id) && !is_renewed(voter),
+                    costs_packet: !gets_frame(voter.peer),
                     delay,
-                    *id,
-                )
+                    id,
+                }
             }));
             ranked.sort_unstable();
-            for (place, &(.., id)) in ranked.iter().enumerate() {
+            for (place, &Candidate { id, .. }) in ranked.iter().enumerate() {
                 let (voter, is_needed) = (&voters[id], place < *needed);
                 if is_needed {
                     self.round_trip = self.round_trip.max(voter.round_trip);
                 }
                 let is_due = match need {
                     Need::All => true,
-                    // A voter without rounds is always asked, because users of the released interface expect a
-                    // probe for each peer.
-                    _ if need == Need::Others || !voter.link.has_rounds => voter.asked.round < last,
+                    Need::Others => voter.asked.round < last,
                     _ if is_needed && is_renewed(voter) => {
                         renewed_at = renewed_at.min(voter.asked.at);
                         false

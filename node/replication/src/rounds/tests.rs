@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn one_probe_confirms_all_reads_of_a_turn_and_a_missing_slot_blocks_no_other() {
-    let mut rig = Rig::new(true, &[(&[0, 1], 1)]);
+    let mut rig = Rig::new(&[(&[0, 1], 1)]);
     (0..3).for_each(|slot| rig.read(slot));
     assert_eq!(rig.send(), [(0, None)]);
     assert_eq!(rig.answer(0, &[1, 2]), [1, 2]);
@@ -17,7 +17,7 @@ fn one_probe_confirms_all_reads_of_a_turn_and_a_missing_slot_blocks_no_other() {
 
 #[test]
 fn a_read_needs_both_majorities_while_its_group_changes() {
-    let mut rig = Rig::new(true, &[(&[0, 1], 1), (&[1, 2], 1)]);
+    let mut rig = Rig::new(&[(&[0, 1], 1), (&[1, 2], 1)]);
     rig.read(0);
     assert_eq!(rig.send().len(), 2);
     assert!(rig.answer(0, &[0]).is_empty());
@@ -26,7 +26,7 @@ fn a_read_needs_both_majorities_while_its_group_changes() {
 
 #[test]
 fn a_silent_voter_delays_a_read_until_the_others_are_asked() {
-    let mut rig = Rig::new(true, &[(&[0, 1], 1)]);
+    let mut rig = Rig::new(&[(&[0, 1], 1)]);
     rig.read(0);
     assert_eq!(rig.send(), [(0, None)]);
     assert_eq!(rig.rounds.due, Some(rig.now + ms(10)));
@@ -41,7 +41,7 @@ fn a_silent_voter_delays_a_read_until_the_others_are_asked() {
 /// Regression: all later reads went to the far voter.
 #[test]
 fn a_near_voter_gets_its_place_back_after_one_slow_answer() {
-    let mut rig = Rig::new(true, &[(&[0, 1], 1)]);
+    let mut rig = Rig::new(&[(&[0, 1], 1)]);
     for (pause_ms, asked, trip_ms) in [
         (0, &[0][..], 1),
         (0, &[1], 45),
@@ -60,31 +60,20 @@ fn a_near_voter_gets_its_place_back_after_one_slow_answer() {
 
 #[test]
 fn a_voter_that_gets_a_frame_anyway_is_preferred() {
-    let mut rig = Rig::new(true, &[(&[0, 1], 1)]);
+    let mut rig = Rig::new(&[(&[0, 1], 1)]);
     rig.read(0);
     rig.rounds
         .send(|peer| peer == PeerId(1), |_| Term::default());
     assert_eq!(rig.send(), [(1, None)]);
 }
 
-#[test]
-fn a_peer_without_rounds_gets_each_slot_once_unless_a_second_voter_is_needed() {
-    for (needed, slots) in [(1, vec![1]), (2, vec![0, 1])] {
-        let mut rig = Rig::new(false, &[(&[0, 1], needed)]);
-        rig.read(0);
-        assert_eq!(rig.send().len(), 2);
-        rig.read(1);
-        assert_eq!(rig.send()[0].1, Some(slots));
-    }
-}
-
 /// Regression: the lost peer got another probe, whose answer was awaited for ever.
 #[test]
 fn the_reads_of_a_lost_peer_move_to_the_others_or_end_with_their_term() {
-    let mut rig = Rig::new(true, &[(&[0, 1], 1)]);
+    let mut rig = Rig::new(&[(&[0, 1], 1)]);
     (0..2).for_each(|slot| rig.read(slot));
     assert_eq!(rig.send(), [(0, None)]);
-    rig.rounds.reset(PeerId(0), rig.rounds.link(PeerId(0)));
+    rig.rounds.reset(PeerId(0), 1);
     let rest = rig
         .rounds
         .quorum(Slot::new(0), &[(Peers::from_slice(&[PeerId(1)]), 1)]);
@@ -105,18 +94,10 @@ struct Rig {
 }
 
 impl Rig {
-    fn new(has_rounds: bool, majorities: &[(&[u32], usize)]) -> Self {
+    fn new(majorities: &[(&[u32], usize)]) -> Self {
         let mut rounds = Rounds::default();
         rounds.begin(7);
-        (0..3).for_each(|peer| {
-            rounds.reset(
-                PeerId(peer),
-                Link {
-                    cores: 1,
-                    has_rounds,
-                },
-            );
-        });
+        (0..3).for_each(|peer| rounds.reset(PeerId(peer), 1));
         let majorities = majorities
             .iter()
             .map(|(peers, needed)| (peers.iter().copied().map(PeerId).collect(), *needed));

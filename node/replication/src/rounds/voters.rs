@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Index, IndexMut};
 use std::time::Duration;
 
-use proto::message::probe::Confirmed;
 use proto::message::round::RoundAnswer;
 use proto::planted::{self, Shortcut};
 use proto::slot::{Slot, SlotSet};
@@ -25,26 +24,16 @@ const _: () = assert!(LEASE_TIME.as_micros() * 13 < PROMISE_TIME.as_micros() * 1
 pub(super) struct Voters {
     pub(super) all: Vec<Voter>,
     ids: BTreeMap<(PeerId, u8), VoterId>,
-    links: BTreeMap<PeerId, Link>,
+    cores: BTreeMap<PeerId, u8>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) struct VoterId(pub(super) usize);
 
-/// The way in which a peer is probed.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub(crate) struct Link {
-    /// The number of its cores, or 0 if that is not known.
-    pub(crate) cores: u8,
-    /// Whether it knows rounds. Otherwise each probe has to name its slots.
-    pub(crate) has_rounds: bool,
-}
-
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Voter {
     pub(super) peer: PeerId,
     pub(super) core: u8,
-    pub(super) link: Link,
     /// The round of the newest answer.
     pub(super) answered: u64,
     /// The version of `slots`. Each probe names it, so that the peer sends the set only after a change.
@@ -72,13 +61,11 @@ pub(super) struct Probe {
 impl Voters {
     /// The core of a peer that has a slot.
     pub(super) fn of(&mut self, peer: PeerId, slot: Slot) -> VoterId {
-        let link = self.link(peer);
-        let core = slot.core(link.cores);
+        let core = slot.core(self.cores(peer));
         *self.ids.entry((peer, core)).or_insert_with(|| {
             self.all.push(Voter {
                 peer,
                 core,
-                link,
                 ..Voter::default()
             });
             VoterId(self.all.len() - 1)
@@ -93,18 +80,18 @@ impl Voters {
         self.all.iter_mut().filter(move |it| it.peer == peer)
     }
 
-    pub(super) fn link(&self, peer: PeerId) -> Link {
-        self.links.get(&peer).copied().unwrap_or_default()
+    /// The number of a peer's cores, or 0 if that is not known.
+    pub(super) fn cores(&self, peer: PeerId) -> u8 {
+        self.cores.get(&peer).copied().unwrap_or_default()
     }
 
-    /// Forgets all probes and answers of a peer, which is reached in this way from now on.
-    pub(super) fn reset(&mut self, peer: PeerId, link: Link) {
-        self.links.insert(peer, link);
+    /// Forgets all probes and answers of a peer, which has so many cores from now on.
+    pub(super) fn reset(&mut self, peer: PeerId, cores: u8) {
+        self.cores.insert(peer, cores);
         for voter in self.of_peer(peer) {
             *voter = Voter {
                 peer,
                 core: voter.core,
-                link,
                 ..Voter::default()
             };
         }
@@ -172,21 +159,6 @@ impl Voter {
             None => Duration::ZERO,
         };
         true
-    }
-
-    /// Takes the answer of a peer without rounds. It covers only its own slots, and promises nothing.
-    pub(super) fn take_confirmed(&mut self, confirmed: &Confirmed, now: Duration) {
-        if confirmed.round > self.answered {
-            self.answered = confirmed.round;
-            self.slots = SlotSet::from_iter([]);
-        }
-        if confirmed.round == self.answered {
-            confirmed
-                .slots
-                .iter()
-                .for_each(|slot| self.slots.set(*slot, true));
-        }
-        self.end_probes(confirmed.round, now);
     }
 
     /// Expects no answers up to this round. Returns the probe of that round, if it was open.

@@ -27,11 +27,11 @@ use crate::host::Host;
 use crate::host::context::Context;
 use crate::host::reach::{HAND_OVER_PAUSE, RETRY};
 use crate::host::scheduler::Work;
-use crate::message::{CopyInfo, Request, Response};
 use crate::output::Output;
 use crate::repair::{floors, mirror};
 use crate::rules::ranked::{self, Tip};
 use crate::unhashed::Unhashed;
+use proto::message::copies::{CopyInfo, Request, Response};
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Follower {

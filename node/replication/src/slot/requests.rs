@@ -27,8 +27,8 @@ use crate::claim::catch_up::Lack;
 use crate::host::context::Context;
 use crate::host::hang::DiskState;
 use crate::host::reach::RETRY;
-use crate::message::{Authority, CopyInfo, Request, Response};
 use crate::repair::{floors, mirror, records};
+use proto::message::copies::{Authority, CopyInfo, Request, Response};
 
 impl SlotState {
     pub(crate) fn handle_request(
@@ -38,7 +38,7 @@ impl SlotState {
         cx: &mut Context<'_>,
     ) {
         let (from, to) = requester;
-        if !cx.protocol().checks_terms() {
+        if !cx.protocol().logs_memberships() {
             request.remove_term();
         }
         if let Some(refusal) = protocol_refusal(&request, cx) {
@@ -210,7 +210,7 @@ impl SlotState {
             Some(it) if planted::is(Bug::TermNotLogged) && it.term >= cx.hard_state().term => {}
             Some(it) if !accept_term(it.term, to, cx) => return,
             // The claimant has not heard of the upgrade yet, and retries when it has.
-            None if cx.protocol().checks_terms() => return cx.reply(to, follows_itself(cx)),
+            None if cx.protocol().logs_memberships() => return cx.reply(to, follows_itself(cx)),
             _ => {}
         }
         cx.host.reach.left.remove(from);
@@ -234,7 +234,7 @@ impl SlotState {
         // A host that joins claims all its slots by itself, so `note_claim` holds back the reminders for it. A rival,
         // which has skipped its catch-up and may have served the slot too, claims its other slots only when reminded.
         // Only a complete copy in a ring with catch-ups can tell the two apart. This reads the role before `resign`.
-        let is_rival = cx.protocol().catches_up_first()
+        let is_rival = cx.protocol().logs_memberships()
             && self.leadership.is_complete()
             && !self.learners.contains(from);
         if self.leadership.is_leading() && !is_rival {
@@ -479,7 +479,7 @@ impl SlotState {
         let holding = &copy.holding;
         let (term, own) = (holding.hard_state.term, self.leadership.term);
         // Within one term a copy gets records only from this host, so a merged one stays merged whatever its digest.
-        let digest = (!cx.protocol().checks_terms() || term != own).then_some(holding.digest);
+        let digest = (!cx.protocol().logs_memberships() || term != own).then_some(holding.digest);
         self.leadership.note_term(term);
         self.leadership.add_respondent(from);
         // The offer may end a doubt, or show that this term is over. A new claim changes the role, so it comes before

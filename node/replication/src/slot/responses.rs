@@ -20,7 +20,7 @@ use super::SlotState;
 use crate::claim::group::Group;
 use crate::host::context::Context;
 use crate::host::reach::RETRY;
-use crate::message::{CopyInfo, ExchangeId, Request, Response};
+use proto::message::copies::{CopyInfo, ExchangeId, Request, Response};
 
 impl SlotState {
     pub(crate) fn handle_response(
@@ -50,7 +50,7 @@ impl SlotState {
             Response::Elsewhere { host } => {
                 // `host` may have records that the claim needs. If it has answered, it has logged the term and takes no
                 // records of earlier ones, so its answer still holds.
-                let has_answered = cx.protocol().checks_terms()
+                let has_answered = cx.protocol().logs_memberships()
                     && self
                         .leadership
                         .evidence()
@@ -241,7 +241,7 @@ impl SlotState {
             return self.leadership.handle_held(from, copy, clock);
         }
         // The host has logged the term with its first answer, so a second one shows no records of another owner.
-        if has_answered && cx.protocol().checks_terms() {
+        if has_answered && cx.protocol().logs_memberships() {
             return;
         }
         // The answer comes too late, and the host may have newer records.
@@ -309,7 +309,8 @@ impl SlotState {
         // the slot would have no owner otherwise.
         let is_beyond_cap = match self.leadership.evidence() {
             Some(evidence) => evidence.is_keeper(cx.host.name()) || self.learners.need_deputy(),
-            None => cx.protocol().repairs_beyond_cap(),
+            // An owner takes them in any case, or a full ring could not even delete values.
+            None => cx.protocol().logs_memberships(),
         };
         match self.repair.handle_response(
             from,
@@ -336,7 +337,7 @@ impl SlotState {
         let deputy = self
             .leadership
             .evidence()
-            .filter(|_| cx.protocol().delegates_when_full())
+            .filter(|_| cx.protocol().logs_memberships())
             .map(|evidence| {
                 let mut hosts = cx.host.placement.hosts_after(cx.slot);
                 let keeper =

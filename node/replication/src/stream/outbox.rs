@@ -11,9 +11,9 @@ use storage::wal::names::Lsn;
 
 use super::route::{Route, WriteQuorum};
 use super::senders::Senders;
-use crate::message::Response;
 use crate::output::Output;
 use crate::unhashed::Unhashed;
+use proto::message::copies::Response;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Outbox {

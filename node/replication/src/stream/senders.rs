@@ -22,9 +22,9 @@ use storage::store::copied::copy_of;
 
 use super::route::{PeerId, Route};
 use super::stagger::Stagger;
-use crate::message::{Authority, Request};
 use crate::output::Output;
-use crate::wire::unstreamed;
+use proto::message::copies::{Authority, Request};
+use storage::store::copied::unstreamed;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Senders {
@@ -452,7 +452,7 @@ impl Peer {
         });
         let request = Box::new(Request::Store {
             authority: Authority {
-                vnode: record.member,
+                vnode: record.vnode,
                 owner_term: record.owner_term,
                 expected,
             },

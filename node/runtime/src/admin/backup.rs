@@ -71,7 +71,7 @@ pub(super) async fn list(
         }
         .write(&mut out);
     }
-    // An older node cannot be asked for the further databases.
+    // Only format 5 has the further databases.
     let databases = if node.report().await?.format >= 5 {
         ALL_DATABASES
     } else {
@@ -215,7 +215,7 @@ async fn receive(headers: &HeaderMap, body: Body) -> Result<Bytes, Refusal> {
     )
     .await
     .map_err(late)?;
-    // Older versions of `chordite restore` test their role with a declared length of 0.
+    // A declared length of 0 is no such fault.
     if body.as_ref().is_ok_and(Bytes::is_empty) && !headers.contains_key(CONTENT_LENGTH) {
         return Err(bad(
             "the request has no body and no Content-Length: check for a line break in a header, such as the password",

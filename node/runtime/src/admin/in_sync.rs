@@ -11,9 +11,7 @@ use super::hosts;
 use super::readiness::Check;
 use crate::node::{NoAnswer, Node, roster};
 
-/// At format 2, successor lists `may_have_gaps` for good. An old host knows no further hosts, so it gets them in
-/// place of its last entries, and passes that list on.
-pub(super) async fn check(node: &Node, may_have_gaps: bool) -> Check {
+pub(super) async fn check(node: &Node) -> Check {
     let judged = async {
         // The roster comes first, so that a host which joins meanwhile is in one of the two lists.
         let expected = roster::with(node, |roster, _| {
@@ -21,7 +19,7 @@ pub(super) async fn check(node: &Node, may_have_gaps: bool) -> Check {
         });
         let (expected, members) = (expected.await?, hosts(node).await?);
         let successors = node.current().config.successors.into();
-        let flaw = unsettled_host(&members, &expected, successors, may_have_gaps);
+        let flaw = unsettled_host(&members, &expected, successors);
         Ok::<_, NoAnswer>(flaw.or_else(|| missing_copies(&members)))
     };
     match judged.await.unwrap_or_else(|error| Some(error.to_string())) {
@@ -35,7 +33,6 @@ fn unsettled_host(
     members: &[RingMember],
     expected: &[String],
     successors: usize,
-    may_have_gaps: bool,
 ) -> Option<String> {
     let listed = BTreeSet::from_iter(members.iter().map(|it| &it.node));
     if let Some(host) = expected.iter().find(|it| !listed.contains(it)) {
@@ -46,34 +43,10 @@ fn unsettled_host(
     }
     let (_, member) = members.iter().enumerate().find(|(rank, member)| {
         let following = members[rank + 1..].iter().chain(&members[..*rank]);
-        !knows_successors(member, following, successors, may_have_gaps)
+        let known = member.successors.iter().map(|it| &it.id);
+        !known.eq(following.take(successors).map(|it| &it.id))
     })?;
     Some(format!("{} does not know its successors yet", member.node))
-}
-
-/// A gap does no harm if it hides no host, because copies go to the first member of each host.
-fn knows_successors<'a>(
-    member: &RingMember,
-    mut following: impl Iterator<Item = &'a RingMember>,
-    successors: usize,
-    may_have_gaps: bool,
-) -> bool {
-    if !may_have_gaps {
-        let known = member.successors.iter().map(|it| &it.id);
-        return known.eq(following.take(successors).map(|it| &it.id));
-    }
-    let mut hosts = BTreeSet::new();
-    for known in &member.successors {
-        let is_new_host = |it: &RingMember| {
-            hosts.is_empty() || it.node != member.node && !hosts.contains(&it.node)
-        };
-        match following.find(|it| it.id == known.id || is_new_host(it)) {
-            Some(next) if next.id == known.id => hosts.insert(&next.node),
-            _ => return false,
-        };
-    }
-    member.successors.len() >= successors
-        || following.all(|it| it.node == member.node || hosts.contains(&it.node))
 }
 
 fn missing_copies(members: &[RingMember]) -> Option<String> {
@@ -90,34 +63,4 @@ fn missing_copies(members: &[RingMember]) -> Option<String> {
         served = served.saturating_add(status.slots_served);
     }
     (served != u64::from(SLOTS)).then(|| "slots are moving between the hosts".into())
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    /// Regression: a ring with an old host and one with many virtual nodes was never in sync.
-    #[test]
-    fn the_list_of_an_old_ring_may_skip_members_but_no_host() {
-        let name = |rank: usize| json!({"id": rank.to_string(), "node": &"abbbcd"[rank..=rank], "vnode": 0});
-        let member = |rank, successors: &[usize]| -> RingMember {
-            let mut member = name(rank);
-            member["phase"] = "member".into();
-            member["successors"] = successors.iter().copied().map(name).collect();
-            serde_json::from_value(member).unwrap()
-        };
-        let following = [1, 2, 3, 4, 5].map(|rank| member(rank, &[]));
-        let knows = |list: &[usize]| {
-            [false, true].map(|gaps| knows_successors(&member(0, list), following.iter(), 3, gaps))
-        };
-        assert_eq!(
-            [knows(&[1, 2, 3]), knows(&[1, 2, 4])],
-            [[true; 2], [false, true]]
-        );
-        for list in [&[1, 2, 5][..], &[2, 3, 4], &[1, 2], &[1, 4, 3]] {
-            assert_eq!(knows(list), [false; 2], "{list:?}");
-        }
-    }
 }

@@ -164,9 +164,7 @@ impl From<ScanError> for Refusal {
     fn from(error: ScanError) -> Self {
         let status = match error {
             ScanError::Cursor => StatusCode::BAD_REQUEST,
-            ScanError::Unserved(_) | ScanError::NotMember | ScanError::Old(_) => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
+            ScanError::Unserved(_) | ScanError::NotMember => StatusCode::SERVICE_UNAVAILABLE,
         };
         Self(status, error.to_string())
     }

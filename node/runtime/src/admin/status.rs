@@ -131,7 +131,7 @@ struct LogStatus {
     syncs: u64,
     moved_bytes: u64,
     segments_freed: u64,
-    /// Released fields without a value: compaction copies from memory, and reads no segment.
+    /// These are always 0 and null: compaction copies from memory, and reads no segment.
     compacted_bytes: u64,
     damage: Option<String>,
 }

@@ -18,7 +18,7 @@ use crate::node::{NoAnswer, Node, roster};
 pub(super) struct Survey {
     pub(super) own: String,
     pub(super) members: Vec<RingMember>,
-    /// The reports by host. Silent hosts and older versions have none.
+    /// The reports by host. Silent hosts have none.
     pub(super) reports: BTreeMap<String, Report>,
     exclusion: Option<String>,
     missed: BTreeMap<String, MissedHost>,

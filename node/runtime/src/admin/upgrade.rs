@@ -1,5 +1,5 @@
 //! `POST /upgrade`: switches the whole ring to format 5, with ranks if it has `minority = refuse`, if
-//! every host is there and knows it, and all copies are complete. The upgrade marks these copies as
+//! every host is there, and all copies are complete. The upgrade marks these copies as
 //! the known ones.
 
 use std::collections::BTreeSet;
@@ -85,9 +85,7 @@ pub(super) async fn post(
     tokio::time::sleep(POLL_PAUSE).await;
     let lacking = not_in_sync(&hosts_in_sync(&node).await?);
     Ok(if lacking.is_empty() {
-        let said = format!(
-            "the ring is upgraded: it writes format {FORMAT_DELTAS}, and refuses older nodes\n"
-        );
+        let said = format!("the ring is upgraded: it writes format {FORMAT_DELTAS}\n");
         (StatusCode::OK, said)
     } else {
         (
@@ -147,11 +145,7 @@ async fn answers(
             })
         });
         let levels = levels.await?;
-        let is_known = |host| {
-            levels
-                .iter()
-                .all(|it| it.is_old(host) || it.of(host) >= Some(level))
-        };
+        let is_known = |host| levels.iter().all(|it| it.of(host) >= Some(level));
         if hosts.iter().all(is_known) || Instant::now() >= deadline {
             return Ok(levels);
         }

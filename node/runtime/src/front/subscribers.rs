@@ -64,10 +64,7 @@ impl Subscribers {
         if topic == Topic::of_key(&HUB) {
             return self.wake(&HUB);
         }
-        // A node of an older release lets its clients publish there.
-        if topic.name() != SWITCH_MASTER {
-            self.push(shell, &topic, text);
-        }
+        self.push(shell, &topic, text);
     }
 
     /// Sends a message of this node to its own subscribers only.

@@ -8,8 +8,8 @@ use std::net::{SocketAddr, TcpStream};
 use std::rc::Rc;
 
 use monoio::time;
+use proto::features;
 use proto::link::Link;
-use proto::message::stream::{dialling_core, streams_of};
 use proto::message::{Hello, Role};
 
 use super::Links;
@@ -32,8 +32,9 @@ impl Homes {
     /// The core that a client wants, or the one that has all slots of the core which has sent this Hello.
     pub(super) fn of(&self, hello: &Hello) -> Option<u8> {
         let cores = self.0.len() as u8;
-        let fits = hello.role == Role::Client || streams_of(hello.features).is_multiple_of(cores);
-        fits.then_some(dialling_core(hello.features)? % cores)
+        let fits =
+            hello.role == Role::Client || features::cores(hello.features).is_multiple_of(cores);
+        fits.then_some(features::dialling_core(hello.features)? % cores)
     }
 }
 

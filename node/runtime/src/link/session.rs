@@ -310,26 +310,10 @@ impl PeerLink {
         let Some(hello) = machine.peer_hello().filter(|it| it.role == Role::Node) else {
             return;
         };
-        let zone = hello.copies.zone;
         let shell = &links.shell;
         let is_dialled = matches!(self.side, Side::Dialled(_));
-        let met = shell.input(|core, now| {
-            core.note_time(now);
-            core.handle_hello(&hello.name, hello.features, is_dialled)
-        });
-        if let Err(error) = met {
-            drop(machine);
-            self.queue.borrow_mut().edit(Vec::clear);
-            return self.refuse(&error.to_string());
-        }
         shell.input(|core, now| {
-            core.handle_zone(&hello.name, zone, now);
-            if is_dialled {
-                core.note_copies_wanted(&hello.name, hello.copies.replication, now);
-            }
-            if let Some(ring) = core.ring_mut().filter(|_| is_dialled) {
-                ring.handle_hello(hello);
-            }
+            core.handle_hello(hello, is_dialled, now);
             let mut queue = self.queue.borrow_mut();
             queue.edit(|frames| core.remove_given_up(&hello.name, frames));
         });

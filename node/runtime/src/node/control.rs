@@ -274,7 +274,7 @@ impl CoreReport {
                     .is_some_and(|it| it.own() == FormatLevel::Compatible),
                 awaits_upgrade: core.rank_level().is_some_and(|it| {
                     it == FormatLevel::Compatible
-                        || it < FormatLevel::New && core.levels().own().refuses_old()
+                        || it < FormatLevel::New && core.levels().own().is_agreed()
                 }),
                 counters: core.counters(),
                 copies: core.copies_report(),

@@ -108,10 +108,9 @@ pub(crate) async fn reports(
     node: &Node,
     mut hosts: Vec<NodeName>,
 ) -> Result<BTreeMap<String, Report>, NoAnswer> {
-    let name = node.current().config.advertise.clone();
     let (own, since, mut open) = with(node, move |roster, now| {
         hosts.retain(|host| roster.exchange(host));
-        (roster.answer_to(&name), now.mono, hosts)
+        (roster.answer(), now.mono, hosts)
     })
     .await?;
     let mut reports = BTreeMap::from([(node.current().config.advertise.to_string(), own)]);

@@ -50,7 +50,7 @@ impl Shell {
         let later =
             manifest::LaterFields::new(ranks, deltas).with_seconding(self.look(Core::seconding));
         // Each of the three levels is stored by itself.
-        let is_new = level.refuses_old() && self.logged_format.replace(format) != format;
+        let is_new = level.is_agreed() && self.logged_format.replace(format) != format;
         if self.number == 0 && is_new {
             tracing::info!("the ring writes format {format}");
         } else if self.number == 0 && level == FormatLevel::Compatible {
@@ -70,7 +70,7 @@ impl Shell {
         };
         // The three levels become final in any order.
         let is_final = [Some(level), ranks, deltas].contains(&Some(FormatLevel::Upgraded));
-        if is_final && level.writes_format_3() && !is_new {
+        if is_final && level.writes_format() && !is_new {
             disk.submit_chore(store);
         } else if let Err(reason) = store() {
             self.lose_log(&reason);

@@ -39,7 +39,7 @@ pub(super) fn must_pause(store: &Store, memory_max: u64) -> bool {
 /// that the host is a replica, which opens with all that it has taken.
 pub fn end(store: &mut Store, memory_max: u64, has_memberships: bool) -> Result<(), RecoveryError> {
     let is_last = store.end_recovery(memory_max);
-    // Released versions let moves fill the extended cap, and values then grow within their slots.
+    // Version 0.4.0 lets moves fill the extended cap, and values then grow within their slots.
     let values_max = extended(memory_max).saturating_add(memory_max / 16);
     if has_memberships || !is_last || store.host_value_bytes() <= store.for_host(values_max) {
         return Ok(());

@@ -1,6 +1,7 @@
 //! Turns a borrowed record into one that owns its bytes, and back.
 
 use proto::message::copies::{Copied, Entry};
+use proto::message::stream::Streamed;
 
 use super::record::Record;
 
@@ -37,5 +38,20 @@ pub fn record_of(copied: &Copied) -> Record<'_> {
         value: copied.value.as_deref(),
         name: copied.name.as_deref(),
         kind: copied.kind,
+    }
+}
+
+/// The record that came in a stream.
+#[inline]
+#[must_use]
+pub const fn unstreamed<'a>(record: &Streamed<'a>) -> Record<'a> {
+    Record {
+        key: record.entry.key,
+        version: record.entry.version,
+        expiry_ms: record.expiry_ms,
+        end_ms: record.entry.end_ms,
+        value: record.value,
+        name: record.name,
+        kind: record.kind,
     }
 }

@@ -5,11 +5,9 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use proto::key::Key;
+use proto::key::KeyRange;
 
 use super::digest::Outline;
-
-/// The keys after the first bound, up to and including the second one. `None` is no bound.
-pub type KeyRange = (Option<Key>, Option<Key>);
 
 /// The leaves of a slot, each under the key after which it begins. The first one is under `None`.
 #[derive(Default)]

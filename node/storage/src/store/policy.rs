@@ -1,5 +1,7 @@
 //! The values that a full node may evict.
 
+use proto::features;
+
 /// The setting `eviction`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Eviction {
@@ -37,13 +39,13 @@ impl Eviction {
     /// The bits of `Hello::features` of a node with this policy.
     #[must_use]
     pub const fn features(self) -> u64 {
-        (self as u64) << FEATURES_SHIFT
+        (self as u64) << features::EVICTION_SHIFT
     }
 
     /// The name of the policy of a node with these features.
     #[must_use]
     pub const fn word_of(features: u64) -> &'static str {
-        Self::WORDS[(features >> FEATURES_SHIFT) as usize % Self::WORDS.len()]
+        Self::WORDS[(features >> features::EVICTION_SHIFT) as usize % Self::WORDS.len()]
     }
 
     pub const fn may_evict(self, expiry_ms: u64) -> bool {
@@ -56,8 +58,5 @@ impl Eviction {
 }
 
 /// The lower bits tell the format, `minority` and `routing`.
-const FEATURES_SHIFT: u32 = 3;
 const _: () = assert!(Eviction::WORDS.len() == 1 << 2, "a policy has two bits");
-const _: () = assert!(proto::message::level::evicts_all_keys(
-    Eviction::AllKeysLru.features()
-));
+const _: () = assert!(features::evicts_all_keys(Eviction::AllKeysLru.features()));

@@ -8,10 +8,11 @@ use std::cell::{Cell, OnceCell};
 use std::collections::BTreeMap;
 
 use proto::key::Key;
+use proto::key::KeyRange;
 use proto::slot::{SLOTS, Slot};
 
 use super::digest::{Outline, Sum};
-use super::leaves::{KeyRange, Leaf, Leaves, contains, covers};
+use super::leaves::{Leaf, Leaves, contains, covers};
 use super::lists::Lists;
 use super::prefetch;
 use super::record::SLOT_LINKS;

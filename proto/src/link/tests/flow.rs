@@ -2,6 +2,7 @@
 //! allowed kind.
 
 use super::*;
+use crate::features;
 use crate::frame::FrameError;
 use crate::identity::inspect_pem;
 use crate::key::Key;
@@ -262,8 +263,7 @@ fn an_identity_ends_with_the_first_certificate_that_it_needs() {
 #[test]
 fn only_the_dialler_names_its_core() {
     let node = config(&Authority::new(), A, Role::Node);
-    let core =
-        |link: &Link| crate::message::stream::dialling_core(link.peer_hello().unwrap().features);
+    let core = |link: &Link| features::dialling_core(link.peer_hello().unwrap().features);
     for number in [0, 1, 254] {
         let mut pair = Pair::new(&node, &node, A);
         pair.dialler = pair.dialler.with_core(number);

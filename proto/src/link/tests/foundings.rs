@@ -3,7 +3,8 @@
 use std::cell::Cell;
 
 use super::*;
-use crate::founding_id::{FEATURE_FOUNDING_ID, FoundingId, HostFounding, OtherFounding};
+use crate::features;
+use crate::founding_id::{FoundingId, HostFounding, OtherFounding};
 
 thread_local! {
     /// The hosts `A` and `B`.
@@ -21,12 +22,19 @@ fn founding(host: usize) -> Option<FoundingId> {
 /// `A` dials `B`, which announces these features.
 fn pair(features: u64) -> Pair {
     let authority = Authority::new();
-    let [a, b] = [(A, FEATURE_FOUNDING_ID), (B, features)].map(|(name, features)| {
+    let [a, b] = [(A, features::FOUNDING_ID), (B, features)].map(|(name, features)| {
         let (pems, hello) = (
             authority.issue(&Wish::new(name, Role::Node)),
             hello(name, Role::Node),
         );
-        LinkConfig::new(&pems, Hello { features, ..hello }).unwrap()
+        LinkConfig::new(
+            &pems,
+            Hello {
+                features: hello.features | features,
+                ..hello
+            },
+        )
+        .unwrap()
     });
     let meet = |host: usize| -> Meet {
         Arc::new(move |told| {
@@ -52,7 +60,7 @@ fn hosts_of_two_foundings_get_no_link_and_both_learn_the_remedy() {
     let [theirs, ours] = ids();
     set_founding(0, theirs);
     set_founding(1, ours);
-    let (mut pair, error) = (pair(FEATURE_FOUNDING_ID), OtherFounding { ours, theirs });
+    let (mut pair, error) = (pair(features::FOUNDING_ID), OtherFounding { ours, theirs });
     let reason = error.reversed().to_string();
     assert!(reason.len() <= REASON_BYTES_MAX);
     let errors = (Some(LinkError::Refused { reason }), Some(error.into()));
@@ -62,7 +70,7 @@ fn hosts_of_two_foundings_get_no_link_and_both_learn_the_remedy() {
 
 #[test]
 fn a_founder_tells_its_founding_on_a_link_from_its_blank_time() {
-    let (mut pair, [drawn, _]) = (pair(FEATURE_FOUNDING_ID).ready(100), ids());
+    let (mut pair, [drawn, _]) = (pair(features::FOUNDING_ID).ready(100), ids());
     set_founding(1, drawn);
     let ping = frame(7, &Message::Done);
     pair.acceptor.write_frames(&ping);
@@ -78,7 +86,7 @@ fn a_founder_tells_its_founding_on_a_link_from_its_blank_time() {
 fn a_second_hello_may_arrive_between_other_frames() {
     for chunk in [1, 100, 5_000] {
         (0..2).for_each(|host| HOSTS.with(|it| it[host].set(HostFounding::new(None, true))));
-        let (mut pair, [drawn, _]) = (pair(FEATURE_FOUNDING_ID).ready(100), ids());
+        let (mut pair, [drawn, _]) = (pair(features::FOUNDING_ID).ready(100), ids());
         let frames = [7, 8].map(|id| frame(id, &Message::Done));
         pair.acceptor.seal_frames(&frames[0]);
         set_founding(1, drawn);
@@ -91,7 +99,7 @@ fn a_second_hello_may_arrive_between_other_frames() {
 
 #[test]
 fn a_link_between_blank_hosts_carries_no_frame_once_they_have_joined_two_foundings() {
-    let (mut pair, [theirs, ours]) = (pair(FEATURE_FOUNDING_ID).ready(100), ids());
+    let (mut pair, [theirs, ours]) = (pair(features::FOUNDING_ID).ready(100), ids());
     set_founding(0, theirs);
     set_founding(1, ours);
     pair.dialler.write_frames(&frame(7, &Message::Done));

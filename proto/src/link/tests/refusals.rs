@@ -345,6 +345,28 @@ fn other_ring_parameters() {
 }
 
 #[test]
+fn a_node_that_lacks_any_required_feature() {
+    let authority = Authority::new();
+    let (a, pems) = (
+        config(&authority, A, Role::Node),
+        authority.issue(&Wish::new(B, Role::Node)),
+    );
+    let required = crate::features::REQUIRED;
+    let bits = Vec::from_iter((0..64).map(|it| 1 << it).filter(|it| required & it != 0));
+    assert_eq!(bits.len(), 11);
+    for bit in bits {
+        let hello = Hello {
+            features: required & !bit,
+            ..hello(B, Role::Node)
+        };
+        let b = LinkConfig::new(&pems, hello).unwrap();
+        let remedy = "a version before 0.4.0: update all hosts to 0.4.0 first";
+        refused(&b, &a, A, remedy, remedy);
+        refused(&a, &b, B, remedy, remedy);
+    }
+}
+
+#[test]
 fn another_protocol_version() {
     let authority = Authority::new();
     let a = config(&authority, A, Role::Node);

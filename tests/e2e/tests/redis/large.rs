@@ -27,13 +27,9 @@ fn a_ring_takes_values_of_16_mib_and_commands_as_large_as_a_pipeline() {
     for client in &mut clients {
         assert!(client.get::<_, Vec<u8>>("long").expect("a value") == value);
     }
-    // The harness's client announces the features of a released one.
     let get = Message::Request(Request::get(Key::from_name("long")));
-    let answer = ring.native(0).ask(&get, |it| match it {
-        Message::Answer(Answer::Failed(failed)) => failed.reason.clone(),
-        _ => String::new(),
-    });
-    assert!(answer.contains("use a newer client"), "{answer}");
+    let is_whole = |it: &Message<'_>| matches!(it, Message::Answer(Answer::Value(found)) if found.value == value);
+    assert!(ring.native(0).ask(&get, is_whole));
     value.push(0);
     let refusal = clients[0]
         .set::<_, _, ()>("long", &value)

@@ -6,7 +6,7 @@ use harness::deadline::{self, secs};
 use harness::dht;
 use harness::native::{Native, Own};
 use proto::key::Key;
-use proto::message::copies::{Ask, Copied, Entry, Reply};
+use proto::message::copies::{self, Authority, Copied, Entry, Response};
 use proto::message::{Message, RequestId, Role};
 use proto::slot::SLOTS;
 use proto::version::Version;
@@ -43,7 +43,6 @@ fn repair_finds_a_value_that_only_a_copy_has() {
     let owner = ring.owner(&ring.all(), &key);
     let [owner, other] = [owner, 1 - owner].map(|index| &ring.nodes[index]);
     let mut own = Own::new(Pems::read(&owner.dir), &ring.ring, &owner.p2p, Role::Node);
-    own.hello.features |= proto::message::level::FEATURE_FORMAT_5;
     let address = other.p2p.as_str().parse().expect("an address");
     let mut link = Native::dial(address, &own, Some(&other.p2p)).expect("a link");
     let entry = Entry {
@@ -61,18 +60,22 @@ fn repair_finds_a_value_that_only_a_copy_has() {
         expiry_ms: 0,
         value: Some(b"apple".to_vec()),
     };
-    let store = Ask::Store {
-        member: 0,
-        number: 1,
+    let store = copies::Request::Store {
+        authority: Authority {
+            vnode: 0,
+            owner_term: None,
+            expected: None,
+        },
+        write: Some(1),
         records: vec![apple],
     };
     let request = RequestId::of(0, 0, entry.key.slot().number(), 0);
-    link.send_as(request, &Message::CopiesAsk(store));
+    link.send_as(request, &Message::Copies(Box::new(store)));
     let answer = link.receive(|_, answer| match answer {
-        Message::CopiesReply(reply) => Some(reply.clone()),
+        Message::CopiesResponse(reply) => Some(reply.clone()),
         _ => None,
     });
-    assert_eq!(answer, Ok(Reply::Stored { number: 1 }));
+    assert_eq!(answer, Ok(Response::Stored { write: Some(1) }));
 
     let mut client = ring.client(owner.index);
     assert_eq!(client.read(&key), None, "only the copy has the value");

@@ -8,8 +8,8 @@ use harness::native::{Native, Own};
 use harness::resp::{Client, Pipeline, Reply};
 use harness::serve::Plan;
 use harness::skip;
+use proto::features;
 use proto::key::Key;
-use proto::message::stream::{dialling_core, feature_streams};
 use proto::message::{Message, Role};
 use proto::peer::NodeName;
 
@@ -69,8 +69,8 @@ fn a_link_whose_home_is_full_stays_on_another_shard() {
     let mut own = Own::new(pems, "homes", &name, Role::Node);
     let of_shard_0 = (0..64)
         .map(|bit| 1 << bit)
-        .find(|it| dialling_core(*it) == Some(0));
-    own.hello.features |= feature_streams(2) | of_shard_0.unwrap();
+        .find(|it| features::dialling_core(*it) == Some(0));
+    own.hello.features |= features::of_node(2) & !features::FOUNDING_ID | of_shard_0.unwrap();
     let address = node.plan.name().as_str().parse().unwrap();
     let mut links = Vec::new();
     // The full shard refuses the links that the kernel gives to it.

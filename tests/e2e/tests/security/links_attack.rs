@@ -10,6 +10,7 @@ use harness::deadline::secs;
 use harness::native::{Native, Own};
 use harness::serve::{Plan, Serve};
 use proto::codec;
+use proto::features;
 use proto::message::{
     FindSuccessor, Found, Join, JoinAnswer, Leave, Message, Neighbours, NextHopAnswer, Notify,
     RequestId, Role,
@@ -38,7 +39,7 @@ impl Rig {
         let name = self.attacker.name();
         let pems = self.authority.issue(&Subject::node(RING, name));
         let mut own = Own::new(pems, RING, name, Role::Node);
-        own.hello.features |= proto::message::level::FEATURE_MAJORITY;
+        own.hello.features |= features::MAJORITY;
         let victim = self.node.plan.name();
         let addr = victim.as_str().parse().expect("an address");
         Native::dial(addr, &own, Some(&victim)).expect("the node accepts a valid member")

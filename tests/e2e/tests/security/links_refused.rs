@@ -16,6 +16,7 @@ use harness::serve::Serve;
 use harness::{circle, dht};
 use proto::codec;
 use proto::copy_rules::CopyRules;
+use proto::features;
 use proto::frame::PROTOCOL_VERSION;
 use proto::key::Key;
 use proto::message::{Hello, Message, Request, RequestId, Role};
@@ -55,7 +56,7 @@ impl Rig {
             name,
             params,
             copies: CopyRules::default(),
-            features: proto::message::level::FEATURE_FORMAT_3,
+            features: features::REQUIRED,
         }
     }
 

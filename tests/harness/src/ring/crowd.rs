@@ -6,7 +6,6 @@ use std::thread;
 use std::time::Duration;
 
 use proto::key::Key;
-use proto::message::level::FEATURE_FORMAT_5;
 use proto::message::{Answer, Message, Request};
 
 use crate::http;
@@ -144,8 +143,7 @@ impl<'a> Crowd<'a> {
                 assert!(method == "PUT" || reply.body == *value);
             }),
             Way::NativeGet | Way::NativePut => {
-                let mut own = Own::of_client(&self.ring.dir.join("client"), &self.ring.ring);
-                own.hello.features |= FEATURE_FORMAT_5;
+                let own = Own::of_client(&self.ring.dir.join("client"), &self.ring.ring);
                 let address = at.p2p.as_str().parse().expect("an address");
                 let mut client = Native::dial(address, &own, Some(&at.p2p)).expect("a link");
                 client.patience = PATIENCE;

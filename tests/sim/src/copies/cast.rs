@@ -9,13 +9,13 @@ use proto::codec::split_append;
 use proto::copy_rules::Zone;
 use proto::frame::Frame;
 use proto::key::Key;
+use proto::message::copies::{NO_EXCHANGE, exchange_of};
+use proto::message::copies::{Request, Response};
 use proto::message::{ReplyTo, RequestId};
 use proto::peer::{NodeName, Peer, RingParams};
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::{VersionClock, WriteId};
-use replication::message::{Request, Response};
-use replication::wire::NO_EXCHANGE;
 use replication::{Copies as _, Output, Replica, ReplicaConfig, SlotState};
 use storage::store::copied::record_of;
 use storage::store::record::Record;
@@ -557,8 +557,7 @@ impl Cast {
                 machine.handle_request(name, asker, slot, *request, log, now)
             }
             Content::Response(response) => {
-                let exchange = Some(request.sequence()).filter(|it| *it != NO_EXCHANGE);
-                machine.handle_response(name, slot, exchange, response, log, now);
+                machine.handle_response(name, slot, exchange_of(request), response, log, now);
             }
             Content::Append(frame) => {
                 let bytes = frame.finish(request);
@@ -573,7 +572,7 @@ impl Cast {
             }
             Content::Ack(ack) => machine.handle_ack(name, &ack, log, now),
             Content::Probes(probes) => confirmed = Some(machine.handle_probes(asker, &probes, log)),
-            Content::Confirmed(confirmed) => machine.handle_confirmed(name, &confirmed, log, now),
+            Content::Confirmed(_) => machine.handle_confirmed(name, log, now),
             Content::Leaving => machine.handle_leaving(name, log, now),
         });
         if let Some(confirmed) = confirmed {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use proto::message::copies::Response;
 use proto::message::group::Progress;
-use replication::message::Response;
 
 use super::plan::Step::{Deliver, Free, Stall, Start, Sync, Tick};
 use super::plan::{Change, Reads, Step};

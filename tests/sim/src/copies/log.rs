@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use proto::key::Key;
+use proto::key::KeyRange;
 use proto::membership::HardState;
 use proto::message::copies::Copied;
 use proto::planted::{self, Shortcut};
@@ -17,7 +18,7 @@ use replication::Copies;
 use storage::shard::{Intake, WriteError};
 use storage::store::copied::{copy_of, record_of};
 use storage::store::record::{Record, is_expired, is_forgotten};
-use storage::store::{KeyRange, Newest, Probe, PutError, digest_of};
+use storage::store::{Newest, Probe, PutError, digest_of};
 use storage::wal::log::AppendError;
 use storage::wal::names::Lsn;
 

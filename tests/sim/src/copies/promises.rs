@@ -1,7 +1,7 @@
 //! The promises of known slots (docs/GUARANTEES.md, docs/MODES.md), each with its conditions.
 
+use proto::message::copies::Request;
 use proto::version::Version;
-use replication::message::Request;
 
 use super::cast::Cast;
 use super::judge::is_over;

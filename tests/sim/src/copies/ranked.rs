@@ -120,7 +120,7 @@ pub(super) fn open_streams(cast: &Cast, world: &mut World, number: Number) {
         {
             let host = &mut *world.hosts[number];
             host.linked[other] = true;
-            host.machine.handle_link(peer.name(), 1, true);
+            host.machine.handle_link(peer.name(), 1);
         }
     }
 }

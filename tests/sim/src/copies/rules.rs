@@ -1,8 +1,8 @@
 //! The rules for single actions of a host. A host that breaks one of them loses a value only if
 //! further faults follow, and it takes far more events to find that loss.
 
+use proto::message::copies::Response;
 use proto::version::Version;
-use replication::message::Response;
 use replication::{Copies as _, SlotState};
 use storage::store::record::is_expired;
 

@@ -3,9 +3,9 @@
 //!
 //! Each story begins with three hosts in sync, of which host 0 serves. Both keys have a value.
 
+use proto::message::copies::Request;
 use proto::planted::Shortcut;
 use replication::Copies as _;
-use replication::message::Request;
 
 use super::plan::Change::{self, SetBoth, SetFirst, SetSecond};
 use super::plan::Step::{

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proto::doubt::DoubtRules;
-use replication::message::Request;
+use proto::message::copies::Request;
 
 use super::cast::Cast;
 use super::plan::Step::{Free, Heal, Start, Write};

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use proto::codec::AppendFrame;
 use proto::message::RequestId;
-use proto::message::probe::{Confirmed, Probes};
+use proto::message::copies::{Request, Response};
+use proto::message::round::{Confirmed, Probes};
 use proto::message::round::{RoundAnswer, RoundProbe};
 use proto::message::stream::Ack;
 use proto::version::{Version, WriteId};
 use replication::Replica;
-use replication::message::{Request, Response};
 use storage::wal::names::Lsn;
 
 use super::history::History;

@@ -1,7 +1,7 @@
 //! The fuzz target for the codec: a message that was decoded is the same after a round trip.
 
 use proto::codec;
-use proto::frame::Frame;
+use proto::frame::{Frame, Header};
 use proto::message::RequestId;
 use proto::peer::RingParams;
 
@@ -12,29 +12,24 @@ use proto::peer::RingParams;
 /// When a round trip changes a message.
 pub fn frames(data: &[u8]) -> bool {
     for frame in codec::frames(data).map_while(Result::ok) {
-        round_trip(frame.header.kind, frame.body);
+        round_trip(&frame.header, frame.body);
     }
-    data.split_first()
-        .is_some_and(|(kind, body)| round_trip(*kind, body))
+    data.split_first().is_some_and(|(&kind, body)| {
+        let header = Header {
+            kind,
+            flags: 0,
+            request: RequestId(1),
+            body_len: body.len() as u32,
+        };
+        round_trip(&header, body)
+    })
 }
 
-fn round_trip(kind: u8, body: &[u8]) -> bool {
-    if kind == codec::kind::REPORT
-        && let Ok(report) = codec::decode_report(body)
-    {
-        let frame = codec::encode_report(RequestId(1), &report);
-        assert_eq!(
-            codec::decode_report(&frame[proto::frame::HEADER_BYTES..]),
-            Ok(report)
-        );
-        return true;
-    }
-    match kind {
-        codec::kind::HANG_REPORT => return codec::decode_hang_report(body).is_ok(),
-        codec::kind::ROUND_PROBE => return codec::round::decode_probe(body).is_ok(),
-        codec::kind::ROUND_ANSWER => return codec::round::decode_answer(body).is_ok(),
-        codec::kind::RUMOUR => return codec::decode_rumour(body).is_ok(),
-        codec::kind::TUNNEL => return codec::decode_tunnel(body).is_ok(),
+fn round_trip(header: &Header, body: &[u8]) -> bool {
+    match header.kind {
+        kind @ (codec::kind::APPEND | codec::kind::RANKED_APPEND) => {
+            return codec::split_append(kind, body).is_ok();
+        }
         codec::kind::SLOTS => return codec::split_slots(body).is_ok_and(|it| !it.is_empty()),
         codec::kind::REQUEST_BATCH => {
             return codec::request_batch::entries(body)
@@ -43,20 +38,19 @@ fn round_trip(kind: u8, body: &[u8]) -> bool {
                 > 0;
         }
         codec::kind::BATCH => {
-            let is_message = |frame: Frame<'_>| round_trip(frame.header.kind, frame.body);
+            let is_message = |frame: Frame<'_>| round_trip(&frame.header, frame.body);
             return codec::batch::frames(body).all(|it| it.is_ok_and(is_message));
         }
         _ => {}
     }
     let params = params();
-    let Ok(message) = codec::decode(&params, kind, body) else {
+    let Ok(message) = codec::decode(&params, header, body) else {
         return false;
     };
-    let mut bytes = Vec::new();
-    codec::encode(&mut bytes, RequestId(1), &message);
+    let bytes = codec::frame(header.request, &message);
     let frame = Frame::split(&bytes).ok().flatten().expect("a whole frame");
     assert_eq!(frame.bytes.len(), bytes.len());
-    let again = codec::decode(&params, frame.header.kind, frame.body);
+    let again = codec::decode(&params, &frame.header, frame.body);
     assert_eq!(again.expect("a valid message"), message);
     true
 }

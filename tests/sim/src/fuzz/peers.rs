@@ -12,7 +12,6 @@ use engine::scan::ScanRequest;
 use engine::testnet::{Hold, Plan, Reads, Sent, TestNet};
 use proto::frame::{Frame, Header};
 use proto::key::Key;
-use proto::message::level::FEATURE_FORMAT_3;
 use proto::message::{Action, Change, Condition, Expiry, LookupMode, Request};
 use redis_commands::program::{Mode, Program};
 
@@ -190,11 +189,7 @@ fn plan(choice: u8) -> Plan {
             reads: Reads::Confirmed,
             ..Plan::new(NODES, 1)
         },
-        6 => serving(),
-        _ => Plan {
-            features: FEATURE_FORMAT_3,
-            ..serving()
-        },
+        _ => serving(),
     };
     // These times pass within a short input.
     let adjust = |Builder { config, .. }: &mut Builder| {

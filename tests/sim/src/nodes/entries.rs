@@ -64,7 +64,7 @@ impl World {
     pub(super) fn reply_to_client(&mut self, from: Place, bytes: &[u8]) {
         for frame in codec::frames(bytes) {
             let frame = frame.expect("cores send complete frames");
-            match codec::decode(&self.setup.params, frame.header.kind, frame.body) {
+            match codec::decode(&self.setup.params, &frame.header, frame.body) {
                 Ok(Message::Answer(answer)) => {
                     self.answer_client(from, Ticket(frame.header.request.0), answer.into_owned());
                 }

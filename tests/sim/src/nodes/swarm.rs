@@ -227,7 +227,7 @@ impl Swarm {
         }
         let serves = !setup.doubt.needs_majority;
         Self {
-            // An open ring refuses old nodes.
+            // An open ring has no folders of format 2.
             is_compatible: serves && variant != Variant::Open && dice.one_in(4),
             may_refound: serves && dice.one_in(4),
             load,

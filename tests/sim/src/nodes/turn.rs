@@ -8,16 +8,13 @@ use std::time::Duration;
 use engine::core::effect::Effect;
 use engine::core::mail::Parcel;
 use engine::core::{Core, CoreRenewal};
-use proto::codec::batch::FEATURE_BATCHES;
 use proto::codec::frames;
-use proto::codec::request_batch::FEATURE_REQUEST_BATCHES;
+use proto::copy_rules::CopyRules;
+use proto::features;
 use proto::founding_id::FoundingId;
+use proto::message::Hello;
 use proto::message::Role;
-use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, FormatLevel};
-use proto::message::peers::{FEATURE_LOANS, FEATURE_PEERS, FEATURE_PROBATION};
-use proto::message::report::{FEATURE_HANG_REPORTS, FEATURE_REPORTS};
-use proto::message::round::FEATURE_ROUNDS;
-use proto::message::stream::feature_streams;
+use proto::message::level::FormatLevel;
 use proto::time::Now;
 use storage::shard::Phase;
 use storage::wal::disk::DiskJob;
@@ -247,36 +244,18 @@ impl World {
     fn meet(&mut self, to: Place, link: LinkId, peer: Side, now: Now) {
         let is_dialled = peer == Side::Acceptor;
         let peer = self.names[self.net.link(link).node(peer)].clone();
-        let zone = self.setup.zone_of(&peer);
-        // Some links lack runs, rounds, batches or streams, as those to earlier releases. Every
-        // program that can be in a ring with ranks has streams.
-        let (cores, features) = match (self.dice.below(8), self.work.is_charged) {
-            (0, false) if !self.setup.doubt.needs_majority => (0, 0),
-            (0 | 1, false) => (self.setup.cores, 0),
-            (2, false) => (self.setup.cores, FEATURE_BATCHES),
-            _ => (
-                self.setup.cores,
-                FEATURE_BATCHES | FEATURE_REQUEST_BATCHES | FEATURE_ROUNDS,
-            ),
+        let hello = Hello {
+            role: Role::Node,
+            copies: CopyRules {
+                zone: self.setup.zone_of(&peer),
+                ..CopyRules::default()
+            },
+            name: peer,
+            params: self.setup.params.clone(),
+            features: features::of_node(self.setup.cores),
         };
         if let Some(seat) = self.seat(to) {
-            seat.core.note_time(now);
-            let met = seat.core.handle_hello(
-                &peer,
-                FEATURE_FORMAT_3
-                    | FEATURE_FORMAT_4
-                    | FEATURE_FORMAT_5
-                    | FEATURE_REPORTS
-                    | FEATURE_HANG_REPORTS
-                    | FEATURE_PEERS
-                    | FEATURE_PROBATION
-                    | FEATURE_LOANS
-                    | features
-                    | feature_streams(cores),
-                is_dialled,
-            );
-            met.expect("all nodes have the same version");
-            seat.core.handle_zone(&peer, zone, now);
+            seat.core.handle_hello(&hello, is_dialled, now);
         }
     }
 

@@ -91,38 +91,17 @@ fn show(
 ) -> fmt::Result {
     write!(f, "#{:x} ", header.request.0)?;
     match header.kind {
-        kind::HANG_REPORT => write!(f, "{:?}", codec::decode_hang_report(body)),
-        kind::REPORT => write!(f, "{:?}", codec::decode_report(body)),
-        kind::RUMOUR => write!(f, "{:?}", codec::decode_rumour(body)),
-        kind::DELTA_LEVEL => write!(f, "DeltaLevel {:?}", codec::decode_rank_level(body)),
-        kind::RANK_LEVEL => write!(f, "RankLevel {:?}", codec::decode_rank_level(body)),
-        kind::ROUND_PROBE => write!(f, "{:?}", codec::round::decode_probe(body)),
-        kind::ROUND_ANSWER => {
-            let mut answer = codec::round::decode_answer(body);
-            let slots = answer.as_mut().ok().and_then(|it| it.slots.take());
-            write!(
+        kind::APPEND | kind::RANKED_APPEND => match codec::split_append(header.kind, body) {
+            Ok((span, records)) => write!(
                 f,
-                "{answer:?} with {:?}",
-                slots.map(|it| Vec::from_iter(it.iter()))
-            )
-        }
-        kind::PROBES => write!(f, "{:?}", codec::decode_probes(body)),
-        kind::CONFIRMED => write!(f, "{:?}", codec::decode_confirmed(body)),
-        kind::RANKED_ASK | kind::RANKED_REPLY => {
-            match codec::decode_ranked(params, header.kind, body) {
-                Ok((rank, message)) => write!(f, "{rank:?} {message:?}"),
-                Err(error) => write!(f, "{error}"),
-            }
-        }
-        kind::TUNNEL => match codec::decode_tunnel(body) {
-            Ok(Tunnel::Frames(frames) | Tunnel::From(_, frames)) => {
-                write!(f, "Tunnel [{}]", Spoken(params, frames))
-            }
-            other => write!(f, "Tunnel {other:?}"),
+                "Append {span:?} {:?}",
+                Vec::from_iter(records.iter().map(codec::Appended::key))
+            ),
+            Err(error) => write!(f, "{error}"),
         },
         kind::BATCH => write!(f, "Batch [{}]", Spoken(params, body)),
         kind::REQUEST_BATCH => codec::request_batch::entries(body)
-            .try_for_each(|it| write!(f, "Run #{:x} {:?}; ", it.id.0, it.request())),
+            .try_for_each(|it| write!(f, "Entry #{:x} {:?}; ", it.id.0, it.request())),
         kind::SLOTS => {
             f.write_str("Slots")?;
             let messages = codec::split_slots(body).unwrap_or_default();
@@ -131,7 +110,14 @@ fn show(
                 show(params, header, body, f)
             })
         }
-        kind => match codec::decode(params, kind, body) {
+        _ => match codec::decode(params, header, body) {
+            Ok(Message::Tunnel(Tunnel::Frames(frames) | Tunnel::From(_, frames))) => {
+                write!(f, "Tunnel [{}]", Spoken(params, frames))
+            }
+            Ok(Message::RoundAnswer(mut answer)) => {
+                let slots = answer.slots.take().map(|it| Vec::from_iter(it.iter()));
+                write!(f, "{answer:?} with {slots:?}")
+            }
             Ok(message) => write!(f, "{}", Shown(&message)),
             Err(error) => write!(f, "{error}"),
         },

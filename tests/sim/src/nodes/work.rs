@@ -43,7 +43,7 @@ impl Work {
 
     pub(super) fn count_received(&mut self, bytes: &[u8]) {
         if self.is_charged {
-            // Each message in a batch or a run counts like a frame.
+            // Each message in a batch counts like a frame.
             let inner = |frame: Frame<'_>| match frame.header.kind {
                 kind::BATCH => frames(frame.body).count(),
                 kind::REQUEST_BATCH => request_batch::entries(frame.body).count(),

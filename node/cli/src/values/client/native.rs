@@ -9,9 +9,9 @@ use chordite_client::connection::{Connection, ConnectionError};
 use files::exit::Exit;
 use files::trust::IdentityFiles;
 use files::utc;
+use proto::features;
 use proto::key::Key;
 use proto::link::{LinkConfig, LinkError};
-use proto::message::level::FEATURE_NO_FORMAT_1;
 use proto::message::{Answer, Message, Request, Stored};
 use proto::peer::NodeName;
 use redis_commands::packed::Type;
@@ -60,7 +60,7 @@ impl NativeClient {
     }
 
     pub(super) fn may_have_format_1(&self) -> bool {
-        self.connection.hello().features & FEATURE_NO_FORMAT_1 == 0
+        self.connection.hello().features & features::NO_FORMAT_1 == 0
     }
 
     pub(super) fn get(&mut self, key: &Key) -> Result<Option<Got>, Failure> {

@@ -4,9 +4,9 @@ use std::mem;
 use std::time::Duration;
 
 use proto::message::ReplyTo;
+use proto::message::copies::Request;
 use proto::message::health::ClockState;
 use proto::peer::NodeName;
-use replication::message::Request;
 
 /// Requests about copies, and the removal of expired records.
 #[derive(Debug, Default)]

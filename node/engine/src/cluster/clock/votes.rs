@@ -10,7 +10,8 @@ use super::agree;
 
 #[derive(Debug, Default)]
 pub(super) struct Votes {
-    peers: BTreeMap<NodeName, Heard>,
+    /// Each peer with its last vote, and the time of that.
+    peers: BTreeMap<NodeName, Option<(Vote, Duration)>>,
     /// The peers that are in the ring. A starting node also asks others that it meets.
     members: Vec<NodeName>,
     to_ask: BTreeSet<NodeName>,
@@ -26,14 +27,6 @@ pub(super) struct Vote {
     pub(super) state: ClockState,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Heard {
-    Nothing,
-    /// The peer runs a version that cannot answer.
-    Excused,
-    Vote(Vote, Duration),
-}
-
 impl Votes {
     /// Takes the first different hosts as peers, and asks the new ones.
     pub(super) fn set_peers<'a>(&mut self, hosts: impl Iterator<Item = &'a NodeName>) {
@@ -45,7 +38,7 @@ impl Votes {
         self.members = chosen.iter().copied().cloned().collect();
         for host in chosen {
             if !self.peers.contains_key(host) {
-                self.peers.insert(host.clone(), Heard::Nothing);
+                self.peers.insert(host.clone(), None);
                 self.to_ask.insert(host.clone());
             }
         }
@@ -58,14 +51,8 @@ impl Votes {
     /// Asks a host now if it is one of the peers, or may become one.
     pub(super) fn ask(&mut self, host: &NodeName, may_add: bool) {
         if self.peers.contains_key(host) || may_add && self.peers.len() < PEERS_MAX {
-            self.peers.entry(host.clone()).or_insert(Heard::Nothing);
+            self.peers.entry(host.clone()).or_default();
             self.to_ask.insert(host.clone());
-        }
-    }
-
-    pub(super) fn excuse(&mut self, host: &NodeName) {
-        if let Some(heard) = self.peers.get_mut(host) {
-            *heard = Heard::Excused;
         }
     }
 
@@ -73,16 +60,14 @@ impl Votes {
         if asked_ms >= self.valid_from_ms
             && let Some(heard) = self.peers.get_mut(host)
         {
-            *heard = Heard::Vote(vote, now);
+            *heard = Some((vote, now));
         }
     }
 
     /// Drops the old answers, and asks all peers.
     pub(super) fn begin_poll(&mut self, now: Duration) {
         for (peer, heard) in &mut self.peers {
-            if matches!(heard, Heard::Vote(_, at) if *at + VOTE_AGE_MAX <= now) {
-                *heard = Heard::Nothing;
-            }
+            heard.take_if(|(_, at)| *at + VOTE_AGE_MAX <= now);
             self.to_ask.insert(peer.clone());
         }
     }
@@ -106,7 +91,7 @@ impl Votes {
     }
 
     pub(super) fn are_complete(&self) -> bool {
-        self.peers.values().all(|it| *it != Heard::Nothing)
+        self.peers.values().all(Option::is_some)
     }
 
     pub(super) fn confirm(&self, host: i64) -> bool {
@@ -135,11 +120,7 @@ impl Votes {
     pub(super) fn majority(&self, own: i64) -> Option<i64> {
         let clocks = || self.votes().map(|it| it.host).chain([own]);
         let middle = lower_median(clocks())?;
-        let hosts = 1 + self
-            .peers
-            .values()
-            .filter(|it| **it != Heard::Excused)
-            .count();
+        let hosts = 1 + self.peers.len();
         (clocks().filter(|it| agree(*it, middle)).count() * 2 > hosts).then_some(middle)
     }
 
@@ -154,10 +135,7 @@ impl Votes {
     }
 
     fn votes(&self) -> impl Iterator<Item = Vote> {
-        self.peers.values().filter_map(|heard| match heard {
-            Heard::Vote(vote, _) => Some(*vote),
-            Heard::Nothing | Heard::Excused => None,
-        })
+        self.peers.values().flatten().map(|(vote, _)| *vote)
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proto::message::ReplyTo;
-use proto::message::peers::{FEATURE_PEERS, Finding};
+use proto::message::peers::Finding;
 use proto::peer::NodeName;
 
 #[derive(Debug, Default)]
@@ -135,7 +135,7 @@ impl Peer {
     }
 
     pub(super) fn is_linked(&self) -> bool {
-        self.path == Path::Direct && self.features.is_some_and(|it| it & FEATURE_PEERS != 0)
+        self.path == Path::Direct && self.features.is_some()
     }
 
     pub(super) fn is_watched(&self) -> bool {

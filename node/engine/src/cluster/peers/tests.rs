@@ -1,7 +1,7 @@
 //! The decisions of the failure detector.
 
+use proto::features;
 use proto::message::RequestId;
-use proto::message::peers::FEATURE_PEERS;
 
 use super::*;
 
@@ -20,7 +20,7 @@ impl Rig {
         let [own, peer, witness] = ["a:1", "b:1", "c:1"].map(|it| NodeName::parse(it).unwrap());
         let (mut peers, now) = (Peers::new(own, REACH_TIMEOUT), Duration::from_secs(1));
         for host in [&peer, &witness] {
-            peers.handle_hello(host, FEATURE_PEERS, true, now);
+            peers.handle_hello(host, features::REQUIRED, true, now);
             peers.handle_answer(host, true, now);
         }
         Self {
@@ -111,7 +111,7 @@ fn a_witness_carries_the_frames_until_the_own_link_works_again() {
     let mut rig = Rig::new();
     rig.ask();
     rig.wait(300, 0);
-    rig.testify(Finding::Reached(FEATURE_PEERS));
+    rig.testify(Finding::Reached(features::REQUIRED));
     assert_eq!(rig.ask(), Path::Direct, "the peer may only be slow");
     rig.wait(500, 0);
     assert_eq!(rig.ask(), Path::Direct, "the witness had to wait too");
@@ -130,7 +130,7 @@ fn no_witness_carries_frames_in_an_open_ring_or_for_a_refused_peer() {
             false => rig.peers.handle_refusal(&rig.peer, rig.now),
         }
         rig.peers.handle_unreachable(&rig.peer, false, rig.now);
-        rig.testify(Finding::Reached(FEATURE_PEERS));
+        rig.testify(Finding::Reached(features::REQUIRED));
         rig.wait(5_000, 0);
         assert_eq!(rig.state(), PeerState::Down);
     }
@@ -161,7 +161,7 @@ fn the_tunnel_of_a_peer_shortens_the_wait_for_the_own_link() {
     rig.peers.handle_tunnel(&rig.peer, rig.now);
     rig.wait(300, 0);
     assert_eq!(rig.ask(), Path::Direct);
-    rig.testify(Finding::Reached(FEATURE_PEERS));
+    rig.testify(Finding::Reached(features::REQUIRED));
     rig.wait(300, 0);
     assert_eq!(rig.state(), PeerState::Relayed);
 }
@@ -171,7 +171,7 @@ fn writes_in_a_replaced_tunnel_stop_waiting_when_it_ends_soon() {
     for (wait_ms, may_owe) in [(100, true), (60_000, false)] {
         let mut rig = Rig::new();
         rig.peers.handle_unreachable(&rig.peer, false, rig.now);
-        rig.testify(Finding::Reached(FEATURE_PEERS));
+        rig.testify(Finding::Reached(features::REQUIRED));
         let Path::Tunnel(via) = rig.ask() else {
             panic!("the witness has reached the peer");
         };
@@ -208,7 +208,7 @@ fn the_news_of_dropped_frames_comes_before_the_peer_is_up() {
     rig.testify(Finding::Down);
     assert_eq!([rig.ask(), rig.ask()], [Path::Down, Path::Down]);
     rig.peers
-        .handle_hello(&rig.peer, FEATURE_PEERS, true, rig.now);
+        .handle_hello(&rig.peer, features::REQUIRED, true, rig.now);
     rig.peers.handle_answer(&rig.peer, true, rig.now);
     rig.ask();
     let outputs = rig.wait(200, 0);
@@ -222,29 +222,28 @@ fn the_news_of_dropped_frames_comes_before_the_peer_is_up() {
 }
 
 #[test]
-fn only_its_host_announces_a_probation_and_only_to_peers_that_know_the_rumour() {
-    let [own, old, new] = ["a:1", "b:1", "c:1"].map(|it| NodeName::parse(it).unwrap());
+fn only_its_host_announces_a_probation() {
+    let [own, other, linked] = ["a:1", "b:1", "c:1"].map(|it| NodeName::parse(it).unwrap());
     let (now, left) = (Duration::ZERO, Duration::from_secs(9));
     let about = |host: &NodeName| Rumour {
         host: host.clone(),
         finding: Finding::OnProbation(left),
     };
     let mut peers = Peers::new(own.clone(), left);
-    peers.handle_hello(&old, FEATURE_PEERS, true, now);
-    peers.handle_hello(&new, FEATURE_PEERS | FEATURE_PROBATION, true, now);
+    peers.handle_hello(&linked, features::REQUIRED, true, now);
     peers.announce_probation(left, |_| true);
     let reply = ReplyTo {
         core: 0,
         link: 1,
         request: RequestId(0),
     };
-    for host in [&old, &new] {
-        peers.handle_rumour(&new, Some(reply), about(host), now);
+    for host in [&other, &linked] {
+        peers.handle_rumour(&linked, Some(reply), about(host), now);
     }
     let expected = [
-        PeersOutput::Tell(new.clone(), about(&own)),
-        PeersOutput::TellCores(about(&new)),
-        PeersOutput::OnProbation(new, left),
+        PeersOutput::Tell(linked.clone(), about(&own)),
+        PeersOutput::TellCores(about(&linked)),
+        PeersOutput::OnProbation(linked, left),
     ];
     assert_eq!(peers.outputs, expected);
 }
@@ -263,7 +262,7 @@ fn a_peer_that_is_shut_out_is_expected_back_for_a_while_once_a_witness_has_reach
     assert_eq!(state(&mut rig), (false, false));
     rig.wait(600, 0);
     assert_eq!(state(&mut rig), (true, false));
-    let (host, finding) = (rig.peer.clone(), Finding::Reached(FEATURE_PEERS));
+    let (host, finding) = (rig.peer.clone(), Finding::Reached(features::REQUIRED));
     rig.peers
         .handle_rumour(&rig.witness, None, Rumour { host, finding }, rig.now);
     assert_eq!(state(&mut rig), (true, true));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::message::peers::{FEATURE_PEERS, Finding, Rumour};
+use proto::message::peers::{Finding, Rumour};
 use proto::peer::NodeName;
 
 use super::peer::{Absence, Path, PeerState, Via};
@@ -197,9 +197,7 @@ impl Peers {
             return;
         };
         let finding = match (&peer.path, peer.features) {
-            (Path::Direct, Some(features)) if features & FEATURE_PEERS != 0 => {
-                Finding::Reached(features)
-            }
+            (Path::Direct, Some(features)) => Finding::Reached(features),
             (Path::Down, _) => Finding::Down,
             _ => Finding::Unreached,
         };

@@ -1,15 +1,13 @@
 //! Decodes the answers on the links that this core has dialled. The tag in an answer's id names the
 //! machine that has asked.
 
-use proto::codec::{self, DecodeError, kind};
+use proto::codec::{self, kind};
 use proto::frame::{Frame, Header};
-use proto::message::level::LevelReport;
 use proto::message::{Message, RequestId};
 use proto::peer::NodeName;
 use proto::time::Now;
 
-use super::{BrokenRule, format_of, report};
-use crate::cluster::formats::Format;
+use super::BrokenRule;
 use crate::core::Core;
 use crate::ids::{
     self, TAG_COPIES, TAG_CRAWL, TAG_HEALTH, TAG_LEVEL, TAG_PEERS, TAG_RING, TAG_ROSTER,
@@ -56,53 +54,35 @@ impl Core {
         body: &[u8],
         is_path: bool,
     ) -> Result<(), BrokenRule> {
-        let (id, kind, now) = (header.request, header.kind, self.now);
-        match kind {
+        let (id, now) = (header.request, self.now);
+        match header.kind {
             kind::BATCH => self.steer_gateway(|it, cx| it.handle_answers(from, body, cx))?,
-            // Replication counts on the order of the answers, which two paths do not keep.
-            kind::RANKED_REPLY | kind::SLOTS if !is_path => {}
-            kind::RANKED_REPLY => match self.decoder.decode_ranked(kind, body)? {
-                (rank, Message::CopiesReply(reply)) if id.tag() == TAG_COPIES => {
-                    self.take_reply(id, from, reply, Some(rank));
-                }
-                _ => self.counters.stray_answers += 1,
-            },
             kind::SLOTS => {
                 for (header, body) in codec::split_slots(body)? {
                     self.take_inbound_answer(from, &header, body, is_path)?;
                 }
             }
-            kind::ROUND_ANSWER => {
-                let answer = codec::round::decode_answer(body)?;
-                self.owner
-                    .steer_copies(|it, shard| it.handle_round_answer(from, answer, shard, now));
-            }
-            kind::CONFIRMED => {
-                let confirmed = codec::decode_confirmed(body)?;
-                self.owner
-                    .steer_copies(|it, shard| it.handle_confirmed(from, &confirmed, shard, now));
-            }
-            kind::REPORT | kind::HANG_REPORT => {
-                let report = report(kind, body)?;
-                if let Some(roster) = &mut self.roster {
-                    roster.handle_answer(from, report, now);
+            _ => match self.decoder.decode(header, body)? {
+                Message::RoundAnswer(answer) => self
+                    .owner
+                    .steer_copies(|it, shard| it.handle_round_answer(from, answer, shard, now)),
+                Message::Confirmed(_) => self
+                    .owner
+                    .steer_copies(|it, shard| it.handle_confirmed(from, shard, now)),
+                Message::Report(report) => {
+                    if let Some(roster) = &mut self.roster {
+                        roster.handle_answer(from, report, now);
+                    }
                 }
-            }
-            kind::RANK_LEVEL | kind::DELTA_LEVEL => {
-                let (level, lost) = (codec::decode_rank_level(body)?, Vec::new());
-                self.take_level(from, format_of(kind), LevelReport { level, lost });
-            }
-            kind::RUMOUR => {
-                let rumour = codec::decode_rumour(body)?;
-                self.peers.handle_testimony(from, &rumour, now.mono);
-                self.drain_peers();
-            }
-            kind::TUNNEL => self.take_tunnel_answer(id, from, &codec::decode_tunnel(body)?),
-            _ => match self.decoder.decode(kind, body)? {
-                Message::Append(_) => return Err(DecodeError::UnknownKind { kind }.into()),
+                Message::Rumour(rumour) => {
+                    self.peers.handle_testimony(from, &rumour, now.mono);
+                    self.drain_peers();
+                }
+                Message::Tunnel(tunnel) => self.take_tunnel_answer(id, from, tunnel),
                 message if ids::is_of_gateway(id) => {
                     self.steer_gateway(|it, cx| it.handle_answer(id, from, message, cx));
                 }
+                // Replication counts on the order of the answers, which two paths do not keep.
                 _ if id.tag() == TAG_COPIES && !is_path => {}
                 message => self.take_answer(id, from, self.capabilities.fit(message))?,
             },
@@ -139,7 +119,7 @@ impl Core {
             TAG_PEERS => {}
             TAG_CRAWL => self.operators.handle_answer(request, from, message),
             TAG_LEVEL | TAG_SCAN => match message {
-                Message::Level(report) => self.take_level(from, Format::Names, report),
+                Message::Level(report) => self.take_level(from, report),
                 Message::Page(page) => self.scans.handle_page(request, from, page, now),
                 _ => self.counters.stray_answers += 1,
             },
@@ -156,9 +136,7 @@ impl Core {
                 _ => self.counters.stray_answers += 1,
             },
             TAG_COPIES => match message {
-                Message::CopiesReply(reply) => {
-                    self.take_reply(request, from, reply, None);
-                }
+                Message::CopiesResponse(response) => self.take_response(request, from, response),
                 Message::Done => self.owner.handle_told(from),
                 Message::Ack(ack) => self
                     .owner

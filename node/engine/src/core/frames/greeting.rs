@@ -1,28 +1,21 @@
 //! A link comes up: the core learns about the peer, and sifts the frames that have waited for it.
 
 use proto::codec::{self, kind};
+use proto::message::Hello;
+use proto::message::level::Format;
 use proto::peer::NodeName;
 use proto::time::Now;
 
-use crate::cluster::format_levels::TooOld;
 use crate::core::Core;
 use crate::core::inbound::{self, Needs};
 
 impl Core {
-    /// Tells the time ahead of [`Core::handle_hello`], which takes none.
-    pub const fn note_time(&mut self, now: Now) {
+    /// A link to the node with this Hello is up.
+    pub fn handle_hello(&mut self, hello: &Hello, is_dialled: bool, now: Now) {
         self.now = now;
-    }
-
-    /// A link to a node with these features is up. After an error, the shell refuses the link.
-    pub fn handle_hello(
-        &mut self,
-        name: &NodeName,
-        features: u64,
-        is_dialled: bool,
-    ) -> Result<(), TooOld> {
-        self.steer_formats(|it| it.handle_hello(name, features, is_dialled))?;
+        let (name, features) = (&hello.name, hello.features);
         if is_dialled {
+            self.tell_levels(|levels| levels.handle_link(name));
             self.take_features(name, features);
         }
         if *name != self.config.name {
@@ -36,13 +29,15 @@ impl Core {
             self.drain_peers();
             self.steer_clock(|clock, _| clock.handle_link(name));
         }
-        Ok(())
+        self.handle_zone(name, hello.copies.zone, now);
+        if is_dialled {
+            self.note_copies_wanted(name, hello.copies.replication, now);
+        }
     }
 
     /// Notes the setting `replication` of a host that this core has dialled. The largest one holds,
     /// except in an open ring, where a stranger could fill the others with copies.
-    pub fn note_copies_wanted(&mut self, host: &NodeName, replication: u8, now: Now) {
-        self.now = now;
+    fn note_copies_wanted(&mut self, host: &NodeName, replication: u8, now: Now) {
         if self.formats.is_open() {
             return;
         }
@@ -56,7 +51,7 @@ impl Core {
 
     /// Removes the requests that this core has given up from frames that have waited until the link
     /// to a peer was up. Another attempt may have succeeded, and the late write would replace the
-    /// writes after it. Also removes the messages that the peer is too old for.
+    /// writes after it.
     pub fn remove_given_up(&mut self, peer: &NodeName, frames: &mut Vec<u8>) {
         let mut kept = Vec::with_capacity(frames.len());
         let mut is_level_told = false;
@@ -64,8 +59,7 @@ impl Core {
             let kind = frame.header.kind;
             let may_leave = match inbound::rules(kind).needs {
                 Needs::Nothing => true,
-                Needs::Format(format) => !self.formats.is_old(peer, format),
-                Needs::Peers => !self.levels().is_old(peer) && self.peers.is_linked(peer),
+                Needs::Link => self.peers.is_linked(peer),
                 Needs::SameLink => false,
             };
             if !may_leave {
@@ -74,7 +68,7 @@ impl Core {
             // Announce the ring's format first, or the peer would store these records without key names and ranks.
             if !is_level_told && kind::needs_upgrade(kind) {
                 is_level_told = true;
-                kept.extend(self.level_frames(peer));
+                kept.extend(self.level_frames(&Format::ALL));
             }
             if self.steer_gateway(|it, cx| it.wants(&frame, peer, cx)) {
                 kept.extend_from_slice(frame.bytes);

@@ -8,7 +8,7 @@ use proto::message::{Answer, Failed, FailureCode, Message, ReplyTo, Request, Rol
 use proto::peer::NodeName;
 use storage::store::Probe;
 
-use super::{BrokenRule, Sender, format_of, report};
+use super::{BrokenRule, Sender};
 use crate::core::Core;
 use crate::core::mail::{Mail, RequestBatch};
 use crate::ids;
@@ -36,17 +36,11 @@ impl Core {
         header: &Header,
         body: &[u8],
     ) -> Result<(), BrokenRule> {
-        let (reply, kind, params) = (sender.reply, header.kind, &self.config.params);
-        let malformed = || request_batch::malformed(body);
+        let (reply, kind) = (sender.reply, header.kind);
         match kind {
             kind::REQUEST_BATCH => self
                 .take_request_batch(sender, header, body)
-                .ok_or_else(malformed)?,
-            kind::BATCH => {
-                let request_batch = request_batch::from_batch(params, body)?;
-                self.take_request_batch(sender, header, &request_batch)
-                    .ok_or_else(malformed)?;
-            }
+                .ok_or_else(|| request_batch::malformed(body))?,
             kind::APPEND | kind::RANKED_APPEND => match codec::split_append(kind, body)? {
                 // A record under another slot than that of its key would corrupt the store.
                 (span, records)
@@ -62,11 +56,6 @@ impl Core {
                         .handle_append(sender.name, reply, span, &records, self.now);
                 }
             },
-            kind::RANKED_ASK => {
-                if let (rank, Message::CopiesAsk(ask)) = self.decoder.decode_ranked(kind, body)? {
-                    self.admit_ask(sender, ask, Some(rank), body.len());
-                }
-            }
             kind::SLOTS => {
                 for (header, body) in codec::split_slots(body)? {
                     let mut sender = *sender;
@@ -74,29 +63,8 @@ impl Core {
                     self.route_frame(&sender, header, body);
                 }
             }
-            kind::ROUND_PROBE => self.answer_round(reply, &codec::round::decode_probe(body)?),
-            kind::PROBES => {
-                let probes = codec::decode_probes(body)?;
-                let confirmed = self.owner.handle_probes(reply, &probes);
-                self.outbox
-                    .reply_frame(reply, codec::encode_confirmed(reply.request, &confirmed));
-            }
-            kind::REPORT | kind::HANG_REPORT => {
-                let report = report(kind, body)?;
-                if let Some(roster) = &mut self.roster {
-                    roster.handle_request(sender.name, &report, self.now);
-                    let answer = roster.answer_to(sender.name);
-                    self.outbox
-                        .reply_frame(reply, codec::encode_report(reply.request, &answer));
-                }
-            }
-            kind::RANK_LEVEL | kind::DELTA_LEVEL => {
-                self.answer_level(reply, format_of(kind), codec::decode_rank_level(body)?);
-            }
-            kind::RUMOUR => self.take_rumour(sender.name, Some(reply), codec::decode_rumour(body)?),
-            kind::TUNNEL => self.take_tunnel(sender, codec::decode_tunnel(body)?),
             _ => {
-                let message = self.capabilities.fit(self.decoder.decode(kind, body)?);
+                let message = self.capabilities.fit(self.decoder.decode(header, body)?);
                 self.take_message(sender, header, message)?;
             }
         }
@@ -155,13 +123,23 @@ impl Core {
                 let doubt = self.doubt(header.kind == kind::ACCEPT_LOSS);
                 self.outbox.reply(reply, &Message::Doubt(doubt));
             }
-            Message::CopiesAsk(ask) => {
-                self.admit_ask(sender, ask, None, header.body_len as usize);
+            Message::Copies(request) => {
+                self.admit_copy_request(sender, *request, header.body_len as usize)
             }
-            Message::Level(_) => {
-                self.outbox
-                    .reply(reply, &Message::Level(self.levels().report()));
+            Message::RoundProbe(probe) => self.answer_round(reply, &probe),
+            Message::Probes(probes) => {
+                let confirmed = self.owner.handle_probes(reply, &probes);
+                self.outbox.reply(reply, &Message::Confirmed(confirmed));
             }
+            Message::Report(report) => {
+                if let Some(roster) = &mut self.roster {
+                    roster.handle_request(from, &report, now);
+                    self.outbox.reply(reply, &Message::Report(roster.answer()));
+                }
+            }
+            Message::Level(told) => self.answer_level(reply, &told),
+            Message::Rumour(rumour) => self.take_rumour(from, Some(reply), rumour),
+            Message::Tunnel(tunnel) => self.take_tunnel(sender, tunnel),
             Message::Scan(scan) => {
                 let page = self.page(&scan);
                 self.outbox.reply(reply, &Message::Page(page));
@@ -199,14 +177,15 @@ impl Core {
             | Message::JoinAnswer(_)
             | Message::Done
             | Message::Answer(_)
-            | Message::CopiesReply(_)
+            | Message::CopiesResponse(_)
+            | Message::RoundAnswer(_)
+            | Message::Confirmed(_)
             | Message::Summary(_)
             | Message::Page(_)
-            | Message::Append(_)
             | Message::Ack(_)
             | Message::Clock(_)
             | Message::Doubt(_)
-            | Message::Late { .. }
+            | Message::Late(_)
             | Message::NotOwner => {
                 if let Some(ring) = &mut self.ring {
                     ring.handle_request(reply, from, &message, now)?;

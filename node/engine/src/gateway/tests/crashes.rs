@@ -4,7 +4,7 @@ use proto::codec::kind;
 use proto::key::Key;
 use proto::message::{Answer, Request};
 
-use super::{GATEWAY, old_features, plan, value};
+use super::{GATEWAY, plan, value};
 use crate::request::Ticket;
 use crate::testnet::TestNet;
 
@@ -36,21 +36,16 @@ fn kill_and_write(net: &mut TestNet, node: usize, key: Key, first: Ticket) -> u6
 /// Regression: the gateway gave the write up at once, and it arrived after the next one.
 #[test]
 fn a_write_that_a_killed_host_has_passed_on_is_not_overtaken() {
-    for is_old in [false, true] {
-        let (mut net, key) = ring(true);
-        // The host cannot claim its slots, and so passes their requests on.
-        net.delays =
-            Some(|from, kind| from == VICTIM && (kind::is_on_copies(kind) || kind == kind::PUT));
-        if is_old {
-            net.set_features(VICTIM, old_features(&net));
-        }
-        net.start(VICTIM);
-        net.run(50);
-        let first = net.begin(GATEWAY, Request::put(key, 0, b"first"));
-        net.run(50);
-        assert_eq!(net.delayed_requests.len(), 1);
-        kill_and_write(&mut net, VICTIM, key, first);
-    }
+    let (mut net, key) = ring(true);
+    // The host cannot claim its slots, and so passes their requests on.
+    net.delays =
+        Some(|from, kind| from == VICTIM && (kind::is_on_copies(kind) || kind == kind::PUT));
+    net.start(VICTIM);
+    net.run(50);
+    let first = net.begin(GATEWAY, Request::put(key, 0, b"first"));
+    net.run(50);
+    assert_eq!(net.delayed_requests.len(), 1);
+    kill_and_write(&mut net, VICTIM, key, first);
 }
 
 /// Regression: the same for a write that the gateway has relayed through a third host.

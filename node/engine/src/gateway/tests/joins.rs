@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use proto::codec::{self, kind};
 use proto::key::Key;
-use proto::message::copies::Reply;
-use proto::message::group::{GroupReply, Progress};
+use proto::message::copies::Response;
+use proto::message::group::Progress;
 use proto::message::{Answer, Message, Request};
 use proto::slot::Slot;
 use storage::wal::disk::DiskErrorKind;
@@ -153,11 +153,8 @@ fn pass_a_millisecond(net: &mut TestNet, unread: &mut Vec<Sent>) {
             part.frames.clear();
             header.write(&mut part.frames);
             part.frames.extend(body);
-            match codec::decode(&params(), header.kind, body) {
-                Ok(Message::CopiesReply(Reply::Group(GroupReply::Progress(
-                    _,
-                    Progress::Ready,
-                )))) => {
+            match codec::decode(&params(), &header, body) {
+                Ok(Message::CopiesResponse(Response::Progress(_, Progress::Ready))) => {
                     unread.push(part);
                 }
                 _ => net.deliver_frame(part),

@@ -7,10 +7,8 @@ use proto::message::{
 };
 use proto::version::WriteId;
 
-use super::{GATEWAY, OWNER, is_unknown, lose_answers, old_features, outcome, ring, value};
-use crate::core::effect::Effect;
-use crate::ids::{TAG_BATCHED, TAG_MEMBER};
-use crate::request::Ticket;
+use super::{GATEWAY, OWNER, is_unknown, lose_answers, outcome, ring, value};
+use crate::ids::TAG_BATCHED;
 use crate::testnet::{name, params};
 
 pub(super) fn append(key: Key, text: &[u8]) -> Request<&[u8]> {
@@ -115,13 +113,13 @@ fn an_owner_refuses_the_requests_that_follow_a_refused_one() {
         (0, append(key, b"other")),
     ];
     let mut frame = Vec::new();
-    batch::begin(
+    request_batch::begin(
         &mut frame,
         RequestId::of(0, 0, key.slot().core(2).into(), 0),
     );
     for (number, (flags, request)) in (0..).zip(requests) {
         let id = RequestId::of(0, TAG_BATCHED, number, 0);
-        codec::encode_flagged(&mut frame, flags, id, &Message::Request(request));
+        request_batch::append(&mut frame, id, flags, &request);
     }
     batch::close(&mut frame, 0);
     net.inject(OWNER, &name(GATEWAY.0), Role::Node, &frame);
@@ -134,27 +132,11 @@ fn an_owner_refuses_the_requests_that_follow_a_refused_one() {
         .next()
         .unwrap()
         .unwrap();
-    let refusal = codec::decode(&params(), first.header.kind, first.body).unwrap();
+    let refusal = codec::decode(&params(), &first.header, first.body).unwrap();
     assert!(
         matches!(refusal, Message::Answer(Answer::Failed(it)) if it.code == FailureCode::Overloaded)
     );
     assert_eq!(value(&mut net, key).as_deref(), Some(&b"other"[..]));
-}
-
-#[test]
-fn a_batch_with_another_message_or_too_many_requests_closes_the_link() {
-    let (mut net, key) = ring(true, 0);
-    let get = Message::Request(Request::get(key));
-    for (closed, messages) in (1..).zip([vec![Message::Ping], vec![get; batch::REQUESTS_MAX + 1]]) {
-        let mut frame = Vec::new();
-        batch::begin(&mut frame, RequestId::default());
-        messages
-            .iter()
-            .for_each(|it| codec::encode(&mut frame, RequestId::default(), it));
-        batch::close(&mut frame, 0);
-        net.inject(OWNER, &name(GATEWAY.0), Role::Node, &frame);
-        assert_eq!(net.closed().len(), closed);
-    }
 }
 
 #[test]
@@ -191,38 +173,4 @@ fn an_invalid_request_batch_closes_the_link_and_changes_nothing() {
         net.inject(OWNER, &name(GATEWAY.0), Role::Node, &frame);
         assert_eq!((net.closed().len(), value(&mut net, key)), (closed, None));
     }
-}
-
-#[test]
-fn a_request_batch_that_has_waited_for_a_peer_of_an_earlier_release_is_sent_anew_in_the_old_frame()
-{
-    let (mut net, key) = ring(true, 0);
-    net.delays = Some(|_, kind| kind == kind::REQUEST_BATCH);
-    let tickets = net.begin_all(GATEWAY, &[append(key, b"a"), append(key, b"b")]);
-    net.run(1);
-    let mut frames = net.delayed_requests.pop().unwrap().frames;
-    let features = old_features(&net);
-    net.on(GATEWAY, |core, _| {
-        core.handle_hello(&name(OWNER.0), features, true).unwrap();
-        core.remove_given_up(&name(OWNER.0), &mut frames);
-    });
-    assert!(codec::frames(&frames).all(|it| it.unwrap().header.kind != kind::REQUEST_BATCH));
-    net.run(50);
-    for ticket in tickets {
-        assert!(matches!(net.answer(ticket), Some(Answer::Changed(_))));
-    }
-    assert_eq!(value(&mut net, key).as_deref(), Some(&b"ab"[..]));
-
-    net.on(GATEWAY, |core, now| {
-        for ticket in [1_000, 1_001] {
-            core.handle_request(Ticket(ticket), append(key, b"c"), now);
-        }
-        let Some(Effect::Send { frames, .. }) = core.poll_effect() else {
-            panic!("the owner is asked")
-        };
-        let frame = codec::frames(&frames).next().unwrap().unwrap();
-        let headers = batch::frames(frame.body).map(|it| it.unwrap().header);
-        let sent = Vec::from_iter(headers.map(|it| (it.request.tag(), it.flags)));
-        assert_eq!(sent, [(TAG_MEMBER, 0), (TAG_BATCHED, batch::FOLLOWS)]);
-    });
 }

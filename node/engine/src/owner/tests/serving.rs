@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use proto::chord::{OwnMember, RoutingView};
+use proto::message::copies::{self as copies, Authority, CopyInfo, Response};
 use proto::message::{ReplyTo, RequestId};
 use proto::peer::Peer;
-use replication::message::{self as copies, Authority, CopyInfo, Response};
 use replication::{Output, ReplicaConfig};
 use storage::store::copied::copy_of;
 use storage::store::record::Record;

@@ -8,7 +8,7 @@ use proto::message::stream::{Ack, Span};
 
 use super::*;
 
-/// The host that serves the slot. Each write needs its one replica.
+/// The host that serves the slot. Each write needs its one replica, which has so many cores, or no link.
 fn owner(cores: u8) -> TestHost {
     let mut host = TestHost::at(0);
     let config = ReplicaConfig {
@@ -28,7 +28,9 @@ fn owner(cores: u8) -> TestHost {
             },
         );
     }
-    host.replica.handle_link(&host.others[0], cores, true);
+    if cores > 0 {
+        host.replica.handle_link(&host.others[0], cores);
+    }
     host
 }
 
@@ -287,7 +289,7 @@ fn a_replica_counts_only_for_writes_that_were_sent_to_it_on_this_link() {
         .replica
         .write(slot, &record(20), Lsn(2), &owner.records, now);
     owner.outputs();
-    owner.replica.handle_link(&node, 1, true);
+    owner.replica.handle_link(&node, 1);
     assert_eq!(owner.ack(span_of(&old)), []);
     owner.records.apply(&record(20), None, now).expect("room");
     owner.write(21);
@@ -511,7 +513,7 @@ fn owner_of_two(cores: u8) -> (TestHost, Slot) {
         host.replica
             .handle_response(&to, slot, exchange, reply, &mut host.records, host.now);
     }
-    host.replica.handle_link(&host.others[0], cores, true);
+    host.replica.handle_link(&host.others[0], cores);
     assert!(host.replica.is_serving(second));
     (host, second)
 }

@@ -87,7 +87,7 @@ impl Laggards {
             if feed.hold(&topics) {
                 return;
             }
-            // The broker is of an older release, or the topics are too many to name.
+            // The topics are too many to name.
             let largest = all
                 .values()
                 .max_by_key(|it| it.client.subscription_weight());

@@ -4,10 +4,7 @@ use std::time::Duration;
 
 use engine::broker::BACKLOG_BYTES_MAX;
 use proto::codec;
-use proto::limits::{FRAME_BODY_BYTES_MAX, PROGRAM_BYTES_MAX, VALUE_BYTES_MAX};
-use proto::message::level::FEATURE_FORMAT_5;
-use proto::message::{Answer, Failed, FailureCode, Message};
-use proto::peer::RingParams;
+use proto::limits::FRAME_BODY_BYTES_MAX;
 
 use super::{PeerLink, Side};
 use crate::count::bump;
@@ -58,14 +55,8 @@ impl PeerLink {
     }
 
     /// Sends answers, one frame for each request.
-    pub(crate) fn answer(&self, links: &Links, mut frames: Vec<u8>) {
+    pub(crate) fn answer(&self, links: &Links, frames: Vec<u8>) {
         if self.is_of_client() {
-            if frames.len() > VALUE_BYTES_MAX
-                && let Some(hello) = self.machine.borrow().peer_hello()
-                && hello.features & FEATURE_FORMAT_5 == 0
-            {
-                frames = without_long_values(&frames, &hello.params);
-            }
             self.usage.note_answers(codec::frames(&frames).count());
         }
         self.send(links, frames, LINK_OUTPUT_BYTES_MAX);
@@ -117,41 +108,6 @@ impl PeerLink {
             self.sent.borrow_mut().add(bytes, links.shell.read_clock());
         }
     }
-}
-
-/// The answers for a client that takes no value above 1 MiB.
-#[cold]
-fn without_long_values(frames: &[u8], params: &RingParams) -> Vec<u8> {
-    let mut out = Vec::new();
-    for frame in codec::frames(frames).flatten() {
-        let (code, bytes, effect) = match codec::decode(params, frame.header.kind, frame.body) {
-            Ok(Message::Answer(Answer::Value(found))) => {
-                (FailureCode::Invalid, found.value.len(), "")
-            }
-            Ok(Message::Answer(Answer::Changed(changed))) => (
-                FailureCode::Unknown,
-                changed
-                    .value
-                    .map_or(0, <[u8]>::len)
-                    .saturating_sub(PROGRAM_BYTES_MAX - VALUE_BYTES_MAX),
-                "; the change may have been applied",
-            ),
-            _ => (FailureCode::Invalid, 0, ""),
-        };
-        if bytes <= VALUE_BYTES_MAX {
-            out.extend_from_slice(frame.bytes);
-            continue;
-        }
-        let reason = format!(
-            "the value has more than the {VALUE_BYTES_MAX} bytes that this client takes: use a newer client{effect}"
-        );
-        codec::encode(
-            &mut out,
-            frame.header.request,
-            &Message::Answer(Answer::Failed(Failed { code, reason })),
-        );
-    }
-    out
 }
 
 /// The writer task of a link.

@@ -225,7 +225,6 @@ impl Story {
         let (mut setup, key) = (Setup::new(seed, NODES), Key::from_name("story"));
         (setup.slots, setup.doubt.needs_majority) = (vec![key.slot()], needs_majority);
         let (home, mut world) = (key.slot().core(setup.cores), World::new(setup));
-        // All links of such a world have all features.
         world.work.is_charged = true;
         world.room.is_scarce = has_scarce_room;
         for node in 0..NODES {

@@ -1,9 +1,7 @@
 //! Rings whose hosts have as many virtual nodes as a new node takes.
 
 use harness::circle::{PLACES, params};
-use proto::chord::{ChordOutput, RoutingView};
-use proto::copy_rules::CopyRules;
-use proto::message::{GetNeighbours, Hello, Message, ReplyTo, Role};
+use proto::chord::RoutingView;
 use proto::peer::NodeName;
 use proto::slot::{SLOTS, Slot as KeySlot};
 
@@ -129,49 +127,6 @@ fn hosts_with_one_place_outlive_a_host_that_fills_their_lists() {
     let mut net = uneven();
     net.kill(2);
     net.assert_heals("uneven kill", 500);
-}
-
-#[test]
-fn an_old_host_gets_enough_hosts_in_the_part_of_a_list_that_it_reads() {
-    let mut net = uneven();
-    for (old, other) in [(0, 1), (1, 0)] {
-        let head = net.host(old).ring.view().own[0].successors[0].clone();
-        let hello = Hello {
-            role: Role::Node,
-            name: name(old),
-            params: net.params.clone(),
-            copies: CopyRules {
-                replication: 3,
-                ..CopyRules::default()
-            },
-            features: 0,
-        };
-        let now = net.time();
-        let ring = &mut net.host(2).ring;
-        ring.handle_hello(&hello);
-        let reply = ReplyTo {
-            core: 0,
-            link: 0,
-            request: RequestIds::new(0, TAG_RING, 0).issue(),
-        };
-        let ask = Message::GetNeighbours(GetNeighbours {
-            vnode: head.vnode(),
-        });
-        ring.handle_request(reply, &hello.name, &ask, now).unwrap();
-        let Some(ChordOutput::Answer {
-            message: Message::Neighbours(said),
-            ..
-        }) = ring.poll_output()
-        else {
-            panic!("no list");
-        };
-        assert!(
-            said.successors[..3]
-                .iter()
-                .any(|it| *it.name() == name(other)),
-            "{said:?}"
-        );
-    }
 }
 
 /// The members of a ring of `hosts` hosts in their order, each with the number of its slots.

@@ -1,0 +1,91 @@
+//! Samples of the frames that are read in place.
+
+use super::*;
+use crate::message::copies::{self, Entry};
+use crate::message::group::OwnerTerm;
+use crate::message::stream::Streamed;
+use crate::rank::Rank;
+
+pub(super) fn samples() -> [Vec<u8>; 5] {
+    let (mut requests, mut answers, mut reminders) = (Vec::new(), Vec::new(), Vec::new());
+    let key = Key::from_name(LONG_NAME);
+    request_batch::begin(&mut requests, ID);
+    request_batch::append(&mut requests, RequestId(1), 0, &Request::get(key));
+    let put = Request::put(key, 9, &b"value"[..]).named(LONG_NAME);
+    request_batch::append(&mut requests, RequestId(2), batch::FOLLOWS, &put);
+    batch::close(&mut requests, 0);
+    batch::set_room(&mut requests, 8192);
+
+    batch::begin(&mut answers, ID);
+    encode(&mut answers, RequestId(1), &Message::NotOwner);
+    batch::close(&mut answers, 0);
+
+    for slot in 0..2 {
+        let reminder = Message::Copies(Box::new(copies::Request::Remind));
+        encode(&mut reminders, RequestId::of(0, 5, slot, 1), &reminder);
+    }
+    [
+        append(false),
+        append(true),
+        requests,
+        answers,
+        join_slots(&reminders, 5),
+    ]
+}
+
+#[test]
+fn the_records_of_a_stream_are_read_as_they_were_written() {
+    for is_ranked in [false, true] {
+        let frame = append(is_ranked);
+        let (span, read) = split_append(frame[3], &frame[HEADER_BYTES..]).unwrap();
+        let sent = records().map(|(record, rank)| (record, rank.filter(|_| is_ranked)));
+        assert_eq!(Vec::from_iter(read.iter().map(Appended::read)), sent);
+        assert_eq!(span, SPAN);
+    }
+}
+
+fn append(is_ranked: bool) -> Vec<u8> {
+    let mut frame = AppendFrame::new(SPAN.stream, SPAN.first, 0).ranked(is_ranked);
+    for (record, before) in records() {
+        frame.push_record(before, &record.head(), &record);
+    }
+    frame.finish(ID)
+}
+
+fn records() -> [(Streamed<'static>, Option<Rank>); 2] {
+    let (key, term) = (Key::from_name(LONG_NAME), Term { counter: 4, tie: 5 });
+    let value = Streamed {
+        is_continued: false,
+        kind: Default::default(),
+        slot: key.slot(),
+        vnode: 3,
+        owner_term: Some(OwnerTerm {
+            term,
+            clock: 6,
+            origin: Some(7),
+        }),
+        entry: Entry {
+            key,
+            version: Version {
+                stamp: 1,
+                source: 2,
+            },
+            end_ms: 9,
+        },
+        expiry_ms: 8,
+        value: Some(b"value"),
+        name: Some(LONG_NAME),
+    };
+    let tombstone = Streamed {
+        owner_term: None,
+        value: None,
+        name: None,
+        ..value
+    };
+    [
+        (value, Some(Rank::expected(term, 12, true))),
+        (tombstone, None),
+    ]
+}
+
+const LONG_NAME: &[u8] = b"a name that is too long to be a key itself";
