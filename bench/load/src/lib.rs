@@ -9,5 +9,4 @@
 
 pub mod flood;
 pub mod floors;
-pub mod metrics;
 pub mod traffic;

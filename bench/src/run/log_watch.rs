@@ -7,7 +7,7 @@
 use std::io;
 use std::net::SocketAddr;
 
-use load::metrics::LOG_PREFIX;
+use http_client::metrics;
 
 use crate::measure::{Figures, Measure};
 use crate::run::watch::Watch;
@@ -29,16 +29,15 @@ impl LogCounters {
         for admin in admins {
             let text = admin::fetch(*admin, "/metrics")?;
             // Even an empty log has a segment, so this node keeps no log.
-            if gauge(&text, "segments").unwrap_or(0.0) == 0.0 {
+            if log_metric(&text, "segments").unwrap_or(0.0) == 0.0 {
                 continue;
             }
-            let of =
-                |name| admin::metric(&text, &format!("{LOG_PREFIX}{name}_total")).unwrap_or(0.0);
+            let of = |name| log_metric(&text, name).unwrap_or(0.0);
             let sums: &mut Self = sums.get_or_insert_default();
-            sums.batches += of("batches");
-            sums.records += of("records");
-            sums.batch_bytes += of("batch_bytes");
-            sums.moved_bytes += of("moved_bytes");
+            sums.batches += of("batches_total");
+            sums.records += of("records_total");
+            sums.batch_bytes += of("batch_bytes_total");
+            sums.moved_bytes += of("moved_bytes_total");
         }
         Ok(sums)
     }
@@ -80,14 +79,17 @@ pub fn watch_space(admins: Vec<SocketAddr>) -> Watch<Option<f64>> {
 
 /// The ratio for one node. All its segments have the same size.
 fn ratio(text: &str) -> Option<f64> {
-    let (bytes, segments) = (gauge(text, "used_bytes")?, gauge(text, "segments")?);
+    let (bytes, segments) = (
+        log_metric(text, "used_bytes")?,
+        log_metric(text, "segments")?,
+    );
     let two_segments = 2.0 * bytes / segments;
-    let ratio = (bytes - two_segments) / gauge(text, "live_bytes")?;
+    let ratio = (bytes - two_segments) / log_metric(text, "live_bytes")?;
     ratio.is_finite().then_some(ratio)
 }
 
-fn gauge(text: &str, name: &str) -> Option<f64> {
-    admin::metric(text, &format!("{LOG_PREFIX}{name}"))
+fn log_metric(text: &str, name: &str) -> Option<f64> {
+    metrics::sum(text, &format!("chordite_wal_{name}"))
 }
 
 #[cfg(test)]

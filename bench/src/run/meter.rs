@@ -10,6 +10,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use http_client::metrics;
 
 use crate::report::costs::{Cost, Counts};
 use crate::subjects::admin;
@@ -109,7 +110,7 @@ impl Reading {
     }
 
     fn growth_since(&self, first: &Self, name: &str) -> f64 {
-        let of = |it: &Self| admin::metric(&it.pages, name).unwrap_or(0.0);
+        let of = |it: &Self| metrics::sum(&it.pages, name).unwrap_or(0.0);
         of(self) - of(first)
     }
 
@@ -120,7 +121,7 @@ impl Reading {
         for (cost, count) in &mut costs {
             *count = (*count - before.get(cost).unwrap_or(&0.0)) / divisor;
         }
-        let resident = admin::metric(&self.pages, "chordite_memory_resident_bytes");
+        let resident = metrics::sum(&self.pages, "chordite_memory_resident_bytes");
         costs.extend(resident.map(|bytes| (Cost::MemoryMib, bytes / f64::from(1 << 20))));
         costs
     }
@@ -131,7 +132,7 @@ fn joined<T>(ended: thread::Result<T>) -> T {
 }
 
 fn commands_at(admin: SocketAddr) -> Result<f64> {
-    Ok(admin::metric(&admin::fetch(admin, "/metrics")?, COMMANDS).unwrap_or(0.0))
+    Ok(metrics::sum(&admin::fetch(admin, "/metrics")?, COMMANDS).unwrap_or(0.0))
 }
 
 fn syncs_each_batch(ring: &Ring) -> bool {
@@ -144,7 +145,7 @@ fn counts(pages: &str, syncs_each_batch: bool) -> Counts {
     let mut counts = BTreeMap::new();
     let durable_writes = syncs_each_batch.then_some((Cost::Syncs, "wal_batches"));
     for (cost, name) in COUNTERS.into_iter().chain(durable_writes) {
-        if let Some(count) = admin::metric(pages, &format!("chordite_{name}_total")) {
+        if let Some(count) = metrics::sum(pages, &format!("chordite_{name}_total")) {
             *counts.entry(cost).or_default() += count;
         }
     }

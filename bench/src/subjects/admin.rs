@@ -1,25 +1,18 @@
-//! Asks a node's admin address, and reads metrics and shares of the circle.
+//! Asks a node's admin address, and reads the shares of the circle.
 
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-pub use load::metrics::metric;
 use serde::Deserialize;
 
 /// The body of `path` at `address`. Any status other than 200 is an error.
 pub fn fetch(address: SocketAddr, path: &str) -> io::Result<String> {
-    ask(address, "GET", path)
+    ask(address, "GET", path, PATIENCE)
 }
 
-/// Sends a request without a body and returns the body of the answer. Any status other than 200 is
-/// an error.
-pub fn ask(address: SocketAddr, method: &str, path: &str) -> io::Result<String> {
-    ask_within(address, method, path, PATIENCE)
-}
-
-/// Like [`ask`], with a time limit of its own.
-pub(crate) fn ask_within(
+/// Like [`fetch`], with any method and time limit.
+pub(crate) fn ask(
     address: SocketAddr,
     method: &str,
     path: &str,
@@ -79,14 +72,6 @@ mod tests {
     use std::net::TcpListener;
 
     use super::*;
-
-    #[test]
-    fn metrics_are_summed_over_labels_and_told_apart_by_whole_names() {
-        let text = "# TYPE a counter\na{core=\"0\"} 2\na{core=\"1\"} 3\na_b 7\nc 1.5\n";
-        assert_eq!(metric(text, "a"), Some(5.0));
-        assert_eq!(metric(text, "c"), Some(1.5));
-        assert_eq!(metric(text, "b"), None);
-    }
 
     /// The body that `fetch` gets from a server with this answer.
     fn body(answer: &'static str) -> Option<String> {

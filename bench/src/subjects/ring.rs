@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use harness::ring::node_line;
 use harness::volume::Model;
 use harness::{deployed, http, ports};
+use http_client::metrics;
 use serde::Deserialize;
 
 use crate::binaries::Binaries;
@@ -347,7 +348,7 @@ impl Ring {
     /// Lets `chordite dev` do something to a node: `kill` it or `start` it again, for instance.
     pub fn order(&mut self, number: usize, order: &str) -> Result<(), RingError> {
         let path = format!("/fleet/{number}/{order}");
-        let answer = admin::ask_within(self.page, "POST", &path, STOP_WITHIN)?;
+        let answer = admin::ask(self.page, "POST", &path, STOP_WITHIN)?;
         let state: FleetNode = serde_json::from_str(&answer)?;
         self.nodes[number].pid = state.pid;
         Ok(())
@@ -400,7 +401,7 @@ pub fn metric_of(nodes: &[RingNode], name: &str) -> Result<Option<f64>, RingErro
     let mut sum = None;
     for node in nodes {
         let text = admin::fetch(node.admin, "/metrics")?;
-        if let Some(value) = admin::metric(&text, name) {
+        if let Some(value) = metrics::sum(&text, name) {
             sum = Some(sum.unwrap_or(0.0) + value);
         }
     }

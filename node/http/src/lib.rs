@@ -5,6 +5,7 @@
 //! only where [`password::InClear`] allows; other servers get the request without it.
 
 mod error;
+pub mod metrics;
 pub mod password;
 mod pem;
 mod tls;

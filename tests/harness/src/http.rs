@@ -19,13 +19,7 @@ impl Reply {
     /// The sum of the samples of a metric, if this is the page of metrics.
     #[must_use]
     pub fn metric(&self, name: &str) -> Option<f64> {
-        let values = self.body.lines().filter_map(|line| {
-            let rest = line.strip_prefix(name)?;
-            let is_whole = rest.starts_with(['{', ' ']);
-            let value = rest.rsplit_once(' ')?.1;
-            is_whole.then(|| value.parse::<f64>().ok()).flatten()
-        });
-        values.reduce(|sum, value| sum + value)
+        http_client::metrics::sum(&self.body, name)
     }
 
     /// The body as JSON; `Null` if it is not valid JSON.

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use harness::counting::{Clients, Outcome, Tally};
+use http_client::metrics;
 
 use super::connections::{Connections, Waits};
 use crate::measure::{Figures, Measure};
@@ -112,7 +113,7 @@ impl Witness {
         };
         let text = admin::fetch(address, "/metrics")?;
         let up_to = |seconds| {
-            admin::metric(&text, &format!("{COMMITS}{{le=\"{seconds}\"}}")).context(COMMITS)
+            metrics::sum(&text, &format!("{COMMITS}{{le=\"{seconds}\"}}")).context(COMMITS)
         };
         Ok((up_to("+Inf")? - up_to(SLOW_COMMIT_SECONDS)?) as u64)
     }

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::Result;
+use http_client::metrics;
 use reporting::IntervalStats;
 
 use super::{Given, Turns};
 use crate::measure::{Figures, Measure};
 use crate::run::watch::Watch;
 use crate::scenario::Load;
-use crate::subjects::admin;
 use crate::subjects::subject::Running;
 
 impl Turns<'_> {
@@ -51,8 +51,8 @@ struct Served {
 }
 
 impl Served {
-    fn look(&mut self, node: usize, metrics: &str) {
-        let Some(slots) = admin::metric(metrics, "chordite_slots_served") else {
+    fn look(&mut self, node: usize, page: &str) {
+        let Some(slots) = metrics::sum(page, "chordite_slots_served") else {
             return;
         };
         let before = self.last.insert(node, slots).unwrap_or(slots);

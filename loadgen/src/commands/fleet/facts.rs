@@ -5,7 +5,7 @@ use std::io;
 use std::time::{Duration, SystemTime};
 
 use driver::run::survey::Census;
-use http_client::Method;
+use http_client::{Method, metrics};
 use proto::peer::NodeName;
 use reporting::{Delays, KademliaSettings, RingSettings};
 use serde::Deserialize;
@@ -92,23 +92,16 @@ pub(crate) async fn losses(admin: &Server) -> Option<(Losses, Duration)> {
     let (_, page) = admin.ask(Method::GET, "/metrics").await.ok()?;
     let page = String::from_utf8_lossy(&page);
     let losses = Losses {
-        peers_given_up: metric(&page, "chordite_peers_given_up_total").reduce(|a, b| a + b)?,
-        start_time_s: metric(&page, "chordite_start_time_seconds").next()?,
+        peers_given_up: metrics::sum(&page, "chordite_peers_given_up_total")?,
+        start_time_s: metrics::sum(&page, "chordite_start_time_seconds")?,
     };
-    let lateness_s = metric(&page, "chordite_lateness_seconds").reduce(f64::max)?;
+    let lateness_s = metrics::values(&page, "chordite_lateness_seconds").reduce(f64::max)?;
     Some((losses, Duration::try_from_secs_f64(lateness_s).ok()?))
 }
 
 pub(crate) async fn reach_timeout(admin: &Server) -> Option<Duration> {
     let status: Status = admin.json("/status").await.ok()?;
     status.reach_timeout_ms.map(Duration::from_millis)
-}
-
-/// The values of a metric, one for each set of labels.
-fn metric<'a>(page: &'a str, name: &'a str) -> impl Iterator<Item = f64> + 'a {
-    let rests = page.lines().filter_map(move |line| line.strip_prefix(name));
-    let own = rests.filter(|rest| rest.starts_with([' ', '{']));
-    own.filter_map(|rest| rest.rsplit(' ').next()?.parse().ok())
 }
 
 /// The settings of the ring, as its first node has them.
@@ -163,7 +156,7 @@ pub(crate) async fn denies_eviction(fleet: &Fleet) -> io::Result<bool> {
     for node in fleet.sound_nodes() {
         let (_, page) = node.admin.ask(Method::GET, "/metrics").await?;
         let page = String::from_utf8_lossy(&page);
-        denies &= metric(&page, "chordite_store_evicted_total").reduce(f64::max) == Some(0.0);
+        denies &= metrics::sum(&page, "chordite_store_evicted_total") == Some(0.0);
     }
     Ok(denies)
 }

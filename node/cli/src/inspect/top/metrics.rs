@@ -1,5 +1,7 @@
 //! The metrics of a node that the view needs, read from the text of `/metrics`.
 
+use http_client::metrics::samples;
+
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Metrics {
     /// Time of the node's start, since 1970.
@@ -26,26 +28,19 @@ pub(super) enum Latency {
 }
 
 impl Metrics {
-    /// Parses the text format of Prometheus. Lines that the view does not need are skipped.
     pub(super) fn parse(text: &str) -> Self {
         let mut metrics = Self::default();
-        for line in text.lines() {
-            let Some((series, value)) = line.rsplit_once(' ') else {
-                continue;
-            };
-            let (name, labels) = series.split_once('{').unwrap_or((series, ""));
-            match name {
-                "chordite_start_time_seconds" => metrics.start_s = value.parse().unwrap_or(0.0),
+        for sample in samples(text) {
+            match sample.name {
+                "chordite_start_time_seconds" => metrics.start_s = sample.value,
                 "chordite_certificate_expiry_seconds" => {
-                    metrics.certificate_end_s = value.parse().ok();
+                    metrics.certificate_end_s = Some(sample.value)
                 }
                 "chordite_request_duration_seconds_bucket" => {
-                    let limit = label(labels, "le").and_then(|limit| limit.parse().ok());
-                    let operation = label(labels, "operation");
-                    if let (Some(limit), Some(operation), Ok(count)) =
-                        (limit, operation, value.parse())
-                    {
-                        metrics.histogram(operation).buckets.push((limit, count));
+                    let limit = sample.label("le").and_then(|limit| limit.parse().ok());
+                    if let Some((limit, operation)) = limit.zip(sample.label("operation")) {
+                        let bucket = (limit, sample.value as u64);
+                        metrics.histogram(operation).buckets.push(bucket);
                     }
                 }
                 _ => {}
@@ -99,13 +94,6 @@ impl Histogram {
         let finite = self.buckets.iter().rev().nth(1)?;
         Some(Latency::MoreThan(finite.0))
     }
-}
-
-/// The value of a label. The labels that the view needs contain no commas and no quotes.
-fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
-    let mut pairs = labels.trim_end_matches('}').split(',');
-    let value = pairs.find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
-    Some(value?.trim_matches('"'))
 }
 
 #[cfg(test)]
