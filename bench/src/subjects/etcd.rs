@@ -1,11 +1,10 @@
-//! Three members of etcd from `PATH` with their default settings, and a client of their JSON gateway.
+//! Three members of etcd from `PATH` with their default settings.
 
-use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use harness::http;
 
 use crate::deadline;
@@ -21,14 +20,6 @@ pub(crate) struct Etcd {
 pub(crate) struct Member {
     pub(crate) process: Process,
     pub(crate) address: SocketAddr,
-}
-
-/// A client that keeps its connection for as long as its requests succeed.
-#[derive(Debug)]
-pub(crate) struct Client {
-    address: SocketAddr,
-    patience: Duration,
-    stream: Option<BufReader<TcpStream>>,
 }
 
 impl Etcd {
@@ -86,44 +77,14 @@ impl Etcd {
     }
 }
 
-impl Client {
-    pub(crate) const fn new(address: SocketAddr, patience: Duration) -> Self {
-        Self {
-            address,
-            patience,
-            stream: None,
-        }
-    }
-
-    /// Stores an empty value.
-    pub(crate) fn put(&mut self, key: &str) -> io::Result<()> {
-        let mut stream = match self.stream.take() {
-            Some(stream) => stream,
-            None => BufReader::new(TcpStream::connect_timeout(&self.address, self.patience)?),
-        };
-        // The gateway wants Base64, and groups of four hexadecimal digits are that.
-        let key: String = key.bytes().map(|byte| format!("{byte:04x}")).collect();
-        let body = format!(r#"{{"key":"{key}"}}"#);
-        let request = format!(
-            "POST /v3/kv/put HTTP/1.1\r\nHost: {}\r\nContent-Length: {}\r\n\r\n{body}",
-            self.address,
-            body.len()
-        );
-        stream.get_ref().set_read_timeout(Some(self.patience))?;
-        stream.get_mut().write_all(request.as_bytes())?;
-        let head = (&mut stream).lines();
-        let head = head.take_while(|line| !line.as_ref().is_ok_and(String::is_empty));
-        let head: Vec<String> = head.collect::<io::Result<_>>()?;
-        let length = |line: &String| line.strip_prefix("Content-Length: ")?.parse().ok();
-        match (head.first(), head.iter().find_map(length)) {
-            (Some(status), Some(length)) if status.contains(" 200 ") => {
-                stream.read_exact(&mut vec![0; length])?;
-                self.stream = Some(stream);
-                Ok(())
-            }
-            (status, _) => Err(io::Error::other(format!("etcd has answered {status:?}"))),
-        }
-    }
+/// Stores an empty value through the JSON gateway of a member.
+pub(crate) fn put(member: SocketAddr, key: &str, patience: Duration) -> Result<()> {
+    // The gateway wants Base64, and groups of four hexadecimal digits are that.
+    let key: String = key.bytes().map(|byte| format!("{byte:04x}")).collect();
+    let body = format!(r#"{{"key":"{key}"}}"#);
+    let status = http::request(member, "POST", "/v3/kv/put", &body, patience)?.status;
+    ensure!(status == 200, "etcd has answered {status}");
+    Ok(())
 }
 
 pub(crate) const PROGRAM: &str = "etcd";

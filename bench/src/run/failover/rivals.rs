@@ -65,8 +65,7 @@ fn silence_leader(folder: &Path, hold: Duration) -> Result<(String, Vec<Event>)>
     let leader = etcd.leader()?;
     let follower = etcd.members[(leader + 1) % etcd.members.len()].address;
     let witness = Witness::start(Rival::Etcd.name(), "key", hold, || {
-        let mut client = etcd::Client::new(follower, PATIENCE);
-        move |key: &str| match client.put(key) {
+        move |key: &str| match etcd::put(follower, key, PATIENCE) {
             Ok(()) => Outcome::Done,
             Err(error) => Outcome::Unknown(error.to_string()),
         }
