@@ -3,27 +3,26 @@
 //!
 //! It knows the node only as a program with a command line, and the load generator only by the
 //! schema of its report. `process` starts all processes, with the harness of the tests. Pure files
-//! (`stats`, `ratio`, `verdict`, `measure`) compute the figures, and `result` writes them.
+//! (`ratio`, `verdict`, `measure`) compute the figures, and `result` writes them.
 //!
-//! Code that runs for each request is in `chordite-load`.
+//! Three modules run while it measures: the `floors` that nodes are compared with, the connections of a
+//! `flood`, and the `traffic` that compares a ring with etcd.
 
 #![forbid(unsafe_code)]
 
 pub mod binaries;
-mod compat;
 pub mod deadline;
 pub mod flood;
+pub mod floors;
 pub mod generator;
 pub mod measure;
 pub mod process;
 pub mod ratio;
 pub mod report;
 pub mod run;
-#[doc(hidden)]
 pub mod runner;
 pub mod scenario;
 pub mod subjects;
+mod traffic;
 mod valkey_benchmark;
 pub mod verdict;
-
-pub use compat::*;

@@ -8,6 +8,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use bench::binaries::Binaries;
 use bench::flood::{self, Flood};
+use bench::floors::disk::{self, DiskWork};
+use bench::floors::gateway_echo::End;
+use bench::floors::minimal_client::{self, Work};
+use bench::floors::{durable_floor, echo, gateway_echo};
 use bench::process;
 use bench::report::result::ResultFile;
 use bench::report::{self, story};
@@ -16,10 +20,6 @@ use bench::runner::{self, Runner};
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use harness::binaries::workspace_dir;
 use harness::certs::Pems;
-use load::floors::disk::{self, DiskWork};
-use load::floors::gateway_echo::End;
-use load::floors::minimal_client::{self, Work};
-use load::floors::{durable_floor, echo, gateway_echo};
 use reporting::HTML_FILE;
 
 /// Starts real nodes, puts them under load and stores the results.

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use load::floors::disk::DiskOutcome;
 use reporting::outcomes::Outcomes;
 use reporting::{Percentiles, Summary};
 use serde::{Deserialize, Serialize};
+
+use crate::floors::disk::DiskOutcome;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

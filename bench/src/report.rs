@@ -59,7 +59,6 @@ pub fn write(result: &ResultFile, turns: &Path, folder: &Path) -> Result<()> {
 ///
 /// # Errors
 /// If a file of the result is damaged, or the page cannot be written.
-#[doc(hidden)]
 pub fn restore_page(result: &ResultFile, folder: &Path) -> Result<()> {
     let file = folder.join(HTML_FILE);
     if !file.exists() {
@@ -84,7 +83,6 @@ pub fn full_page(result: &ResultFile, folder: &Path) -> Result<String> {
 }
 
 /// The reasons why the generator has failed any turn of the result in `folder`.
-#[doc(hidden)]
 pub fn faults(folder: &Path) -> Result<Vec<String>> {
     Ok(Records::read(folder)?.verdict().unwrap_or_default().faults)
 }

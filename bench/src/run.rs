@@ -58,7 +58,6 @@ pub struct RunOptions {
 
 /// The part of a scenario that runs, and its client.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Selection {
     pub client: Client,
     /// Names of loads and subjects; empty: all. The result of a part does not go to `results/`

@@ -46,7 +46,6 @@ impl Runner {
 
 /// Whether a ratio of CPU times has missed its bound by less than runs differ, and has met it in one of
 /// its rounds. Such a miss says nothing about the program.
-#[doc(hidden)]
 #[must_use]
 pub fn is_within_noise(goal: &GoalOutcome) -> bool {
     let (Some(Verdict::Missed { by_percent }), Some(bound), Some(rounds)) =

@@ -111,9 +111,9 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use crate::floors::durable_floor::VALUE_BYTES_MAX;
 use crate::measure::Measure;
 use crate::verdict::Bound;
-use ::load::floors::durable_floor::VALUE_BYTES_MAX;
 
 mod beside;
 pub(crate) mod built_in;

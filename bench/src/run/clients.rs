@@ -12,7 +12,6 @@ use crate::valkey_benchmark::{self, PROGRAM};
 
 /// The program that sends requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
-#[non_exhaustive]
 pub enum Client {
     /// The load generator, which checks every value
     #[default]

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::machine::{self, Machine};
-use load::traffic::{Api, Operation, Shape, Traffic, Turn};
 use time::UtcDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -22,6 +21,7 @@ use crate::report::result::{ResultFile, Rounds, SCHEMA};
 use crate::scenario::{Cell, Goal};
 use crate::subjects::etcd::{self, Etcd};
 use crate::subjects::ring::{Ring, RingOptions};
+use crate::traffic::{Api, Operation, Shape, Traffic, Turn};
 
 pub(crate) const NAME: &str = "etcd";
 

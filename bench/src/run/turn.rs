@@ -8,13 +8,13 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use load::floors::disk::DiskOutcome;
-use load::floors::minimal_client;
 use reporting::Summary;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::binaries::Binaries;
+use crate::floors::disk::DiskOutcome;
+use crate::floors::minimal_client;
 use crate::generator::Run;
 use crate::measure::{self, Figures, Measure};
 use crate::process::Program;

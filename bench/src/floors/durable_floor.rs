@@ -43,16 +43,6 @@ pub fn serve(
     tls: Option<&Arc<ServerConfig>>,
     ready: impl FnOnce(SocketAddr, SocketAddr),
 ) -> io::Result<()> {
-    run(folder, tuning, tls, Box::new(ready))
-}
-
-/// Has no type parameter, so that it is compiled in this crate.
-fn run(
-    folder: &Path,
-    tuning: Tuning,
-    tls: Option<&Arc<ServerConfig>>,
-    ready: Box<dyn FnOnce(SocketAddr, SocketAddr) + '_>,
-) -> io::Result<()> {
     echo::run(async {
         let log = FloorLog::start(folder, tuning.batch_min)?;
         let (clients, metrics) = (TcpListener::bind(ANY_PORT)?, TcpListener::bind(ANY_PORT)?);
@@ -234,7 +224,6 @@ const PUT_OPTIONS_BYTES: usize = 4;
 const KEY_BYTES: usize = 32;
 
 /// The longest value that a load of this server may have.
-#[doc(hidden)]
 pub const VALUE_BYTES_MAX: u32 = 8 * 1024;
 
 /// Such a value with its key and its framing.

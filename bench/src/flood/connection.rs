@@ -26,7 +26,7 @@ pub fn keep(
     targets: &[SocketAddr],
     connections: u32,
     length: Duration,
-    ready: Box<dyn FnOnce() + '_>,
+    ready: impl FnOnce(),
 ) -> Result<Outcome> {
     let words = match kind {
         Kind::Hellos => client_hello::record()?,
