@@ -140,6 +140,7 @@ impl Flood {
         Run {
             targets: self.targets.iter().map(SocketAddr::to_string).collect(),
             language,
+            password: None,
             is_direct: false,
             connections: 1,
             depth: 1,

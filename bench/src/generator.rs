@@ -21,6 +21,8 @@ pub struct Run {
     pub is_direct: bool,
     /// Protocol spoken to the targets.
     pub language: Language,
+    /// The generator logs in to the targets with it.
+    pub password: Option<String>,
     /// Total over all targets.
     pub connections: u32,
     /// Requests in flight on each connection.
@@ -73,20 +75,10 @@ pub enum Language {
 impl Run {
     /// Runs the generator, whose files go to `folder`.
     pub fn carry_out(&self, loadgen: &Path, folder: &Path) -> Result<Outcome, GeneratorError> {
-        self.carry_out_with(None, loadgen, folder)
-    }
-
-    /// Runs the generator, which logs in to its targets with this password.
-    pub(crate) fn carry_out_with(
-        &self,
-        password: Option<&str>,
-        loadgen: &Path,
-        folder: &Path,
-    ) -> Result<Outcome, GeneratorError> {
         std::fs::create_dir_all(folder)?;
         let program = self
             .program(loadgen, folder)
-            .variable("CHORDITE_PASSWORD", password);
+            .variable("CHORDITE_PASSWORD", self.password.as_deref());
         let mut process = program.spawn(folder, "loadgen")?;
         process.finish(self.length + self.warmup + SLACK)?;
         let summary = Summary::read(&folder.join(SUMMARY_FILE))?;

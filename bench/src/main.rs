@@ -15,7 +15,7 @@ use bench::floors::{durable_floor, echo, gateway_echo};
 use bench::process;
 use bench::report::result::ResultFile;
 use bench::report::{self, story};
-use bench::run::{self, Client, RunOptions, Selection, smoke};
+use bench::run::{self, Client, RunOptions, smoke};
 use bench::runner::{self, Runner};
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use harness::binaries::workspace_dir;
@@ -252,16 +252,15 @@ fn carry_out(command: Command) -> Result<()> {
                 seconds,
                 build,
                 beside,
+                client,
+                only,
                 command: own_command(),
             };
-            let mut selection = Selection::default();
-            (selection.client, selection.only) = (client, only);
             if scenario == run::overlays::NAME {
-                let is_plain = !check && selection == Selection::default();
-                ensure!(is_plain, "{scenario} takes only --out and --seconds");
+                ensure!(!check, "{scenario} takes only --out and --seconds");
                 return run::overlays::run(&options);
             }
-            let (result, folder) = run::selected(&scenario, &options, &selection)?;
+            let (result, folder) = run::scenario(&scenario, &options)?;
             let results = workspace_dir().join("results");
             if folder.canonicalize()?.parent() == results.canonicalize().ok().as_deref() {
                 // The page of all results names the latest run of each scenario.

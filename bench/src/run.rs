@@ -33,7 +33,6 @@ use crate::binaries::Binaries;
 use crate::process;
 use crate::report;
 use crate::report::result::{ResultFile, Rounds, SCHEMA};
-use crate::scenario::extras::Extras;
 use crate::scenario::{Cell, Scenario, built_in};
 
 /// Changes to a scenario from the command line.
@@ -52,24 +51,27 @@ pub struct RunOptions {
     pub build: Option<PathBuf>,
     /// Folder of another build that every ring is compared with.
     pub beside: Option<PathBuf>,
+    pub client: Client,
+    /// Names of the loads and subjects that run; empty: all. The result of a part does not go to
+    /// `results/` unless `out` says so.
+    pub only: Vec<String>,
     /// The command line, copied into the result.
     pub command: String,
 }
 
-/// The part of a scenario that runs, and its client.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Selection {
-    pub client: Client,
-    /// Names of loads and subjects; empty: all. The result of a part does not go to `results/`
-    /// unless [`RunOptions::out`] says so.
-    pub only: Vec<String>,
-}
-
 impl RunOptions {
+    /// Whether the whole scenario runs, with its own clients.
+    fn is_whole(&self) -> bool {
+        self.client == Client::default() && self.only.is_empty()
+    }
+
     fn parent(&self, binaries: &Binaries) -> PathBuf {
         match &self.out {
             Some(parent) => parent.clone(),
-            None if binaries.revision().modified || binaries.target().is_none() => {
+            None if binaries.revision().modified
+                || binaries.target().is_none()
+                || !self.only.is_empty() =>
+            {
                 binaries.results()
             }
             None => workspace_dir().join("results"),
@@ -80,17 +82,8 @@ impl RunOptions {
 /// Runs the scenario `name`, or the one in the file of that name. Returns the result and the folder
 /// that holds it. Fails if a process fails or an answer is wrong.
 pub fn scenario(name: &str, options: &RunOptions) -> Result<(ResultFile, PathBuf)> {
-    selected(name, options, &Selection::default())
-}
-
-/// Like [`scenario`], for a part of the scenario or with another client.
-pub fn selected(
-    name: &str,
-    options: &RunOptions,
-    selection: &Selection,
-) -> Result<(ResultFile, PathBuf)> {
     ensure!(
-        ![etcd::NAME, failover::NAME].contains(&name) || *selection == Selection::default(),
+        ![etcd::NAME, failover::NAME].contains(&name) || options.is_whole(),
         "{name} takes neither --client nor --only"
     );
     if name == etcd::NAME {
@@ -100,15 +93,12 @@ pub fn selected(
         return failover::run(options);
     }
     let mut rounds = Rounds::default();
-    let plan = plan(name, options, selection, &mut rounds)?;
+    let plan = plan(name, options, &mut rounds)?;
     let scenario = &plan.scenario;
     let binaries = Binaries::ready()?;
     let revision = binaries.revision();
     let started = UtcDateTime::now().truncate_to_second();
-    let parent = match options.out.is_none() && !selection.only.is_empty() {
-        true => binaries.results(),
-        false => options.parent(&binaries),
-    };
+    let parent = options.parent(&binaries);
     // The work folder holds private keys and logs, which do not belong in a result.
     let work = work_folder(&binaries, &parent, "run-")?;
     let files = work.path().join("runs");
@@ -152,15 +142,10 @@ pub fn selected(
 }
 
 /// Reads a scenario and applies the command line. Tells `rounds` the clients of the loads.
-fn plan(
-    name: &str,
-    options: &RunOptions,
-    selection: &Selection,
-    rounds: &mut Rounds,
-) -> Result<Plan> {
-    let (mut scenario, extras) = load_scenario(name)?;
-    if !selection.only.is_empty() {
-        scenario.keep_only(&selection.only).context("--only")?;
+fn plan(name: &str, options: &RunOptions, rounds: &mut Rounds) -> Result<Plan> {
+    let mut scenario = load_scenario(name)?;
+    if !options.only.is_empty() {
+        scenario.keep_only(&options.only).context("--only")?;
         ensure!(
             !scenario.load.is_empty(),
             "--only: none of these subjects takes one of these loads"
@@ -168,7 +153,7 @@ fn plan(
     }
     scenario.rounds = options.rounds.unwrap_or(scenario.rounds);
     scenario.seconds = options.seconds.unwrap_or(scenario.seconds);
-    extras.fit_to_cores(&mut scenario, Machine::here().cores);
+    scenario.fit_to_cores(Machine::here().cores);
     if let Some(build) = &options.beside {
         scenario.put_beside(build);
     }
@@ -179,15 +164,9 @@ fn plan(
         subject.build = subject.build.take().or_else(|| options.build.clone());
     }
     Ok(Plan {
-        benchmarked: clients::benchmarked_loads(&scenario, &extras, selection.client, rounds)?,
+        benchmarked: clients::benchmarked_loads(&scenario, options.client, rounds)?,
         scenario,
-        extras,
     })
-}
-
-/// Names of the built-in scenarios.
-pub fn stored() -> Result<Vec<String>> {
-    Ok(built_in::names())
 }
 
 /// Creates a folder for private keys, data and logs of processes; dropping it removes it. It lies
@@ -209,7 +188,7 @@ pub(crate) fn work_folder(
     Ok(folder)
 }
 
-pub(crate) fn load_scenario(name: &str) -> Result<(Scenario, Extras)> {
+pub(crate) fn load_scenario(name: &str) -> Result<Scenario> {
     let text = match built_in::text(name) {
         Some(text) => text.to_owned(),
         None => input::text(&scenario_file(name)).with_context(|| {
@@ -217,7 +196,7 @@ pub(crate) fn load_scenario(name: &str) -> Result<(Scenario, Extras)> {
             format!("cannot read scenario {name} (available: {names}, etcd, failover, overlays)")
         })?,
     };
-    Scenario::parse_with_extras(&text).with_context(|| name.to_owned())
+    Scenario::parse(&text).with_context(|| name.to_owned())
 }
 
 /// A plain name that is not built in may still be a new file of a checkout.

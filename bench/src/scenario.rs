@@ -109,6 +109,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use harness::volume::Model;
 use serde::{Deserialize, Serialize};
 
 use crate::floors::durable_floor::VALUE_BYTES_MAX;
@@ -117,7 +118,6 @@ use crate::verdict::Bound;
 
 mod beside;
 pub(crate) mod built_in;
-pub(crate) mod extras;
 mod load;
 mod only;
 
@@ -140,6 +140,15 @@ pub struct Scenario {
     pub server_core: Option<usize>,
     /// Core of the load generator; `None` lets the kernel choose.
     pub generator_core: Option<usize>,
+    /// Whether the result counts mails, wakes, packets and syncs.
+    #[serde(default)]
+    pub costs: bool,
+    /// Whether it counts the wakes of all subjects' threads.
+    #[serde(default)]
+    pub wakes: bool,
+    /// Whether that client sends all loads that it can, whatever the command line says.
+    #[serde(default)]
+    pub valkey_benchmark: bool,
     pub subject: Vec<Subject>,
     pub load: Vec<Load>,
     #[serde(default)]
@@ -152,6 +161,16 @@ pub struct Scenario {
 pub struct Subject {
     pub name: String,
     pub kind: SubjectKind,
+    /// Only the subjects of one group run at the same time.
+    #[serde(default)]
+    pub group: String,
+    /// The subject may use all cores, whatever `server_core` says.
+    #[serde(default)]
+    pub unpinned: bool,
+    /// Each node has a shard for each core of the machine, or stands for as many primaries.
+    #[serde(default)]
+    per_core: bool,
+    volume: Option<VolumeKind>,
     /// For a gateway echo: the number of its processes that write to the disk. For Valkey: a
     /// primary and its replicas.
     #[serde(default)]
@@ -179,6 +198,38 @@ pub struct Subject {
     /// the gateway.
     #[serde(default)]
     pub remote_share_min: f64,
+}
+
+impl Subject {
+    /// The volume that each server gets; `None`: all share the local disk.
+    pub(crate) fn volume(&self) -> Option<Model> {
+        self.volume.map(|kind| match kind {
+            VolumeKind::Cloud => Model::CLOUD,
+            VolumeKind::Slowed => Model::SLOWED,
+        })
+    }
+
+    /// Refuses fields that the subject would not use.
+    fn check(&self) -> Result<(), ScenarioError> {
+        if self.copies > 0 && !matches!(self.kind, SubjectKind::GatewayEcho | SubjectKind::Valkey) {
+            return Err(ScenarioError::Copies(self.name.clone()));
+        }
+        let can_use_volume = match self.kind {
+            SubjectKind::Ring => !self.apart && !self.settings.contains_key("data_dir"),
+            kind => kind == SubjectKind::Valkey,
+        };
+        if self.volume.is_some() && !can_use_volume {
+            return Err(ScenarioError::Volume(self.name.clone()));
+        }
+        Ok(())
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Debug, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum VolumeKind {
+    Cloud,
+    Slowed,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
@@ -296,15 +347,21 @@ impl From<Cell> for String {
 impl Scenario {
     /// Parses and checks the text of a scenario file.
     pub fn parse(text: &str) -> Result<Self, ScenarioError> {
-        Ok(Self::parse_with_extras(text)?.0)
-    }
-
-    pub(crate) fn parse_with_extras(text: &str) -> Result<(Self, extras::Extras), ScenarioError> {
-        let (mut scenario, extras) = extras::split(text)?;
+        let mut scenario: Self = toml::from_str(text)?;
         scenario.spread_goals();
         scenario.check()?;
-        extras.check(&scenario)?;
-        Ok((scenario, extras))
+        Ok(scenario)
+    }
+
+    /// Sizes the subjects with `per_core` for a machine with so many cores.
+    pub(crate) fn fit_to_cores(&mut self, cores: usize) {
+        let shards = cores.min(proto::limits::SHARDS_MAX) as u8;
+        for subject in self.subject.iter_mut().filter(|it| it.per_core) {
+            match subject.kind {
+                SubjectKind::Valkey => subject.nodes = subject.nodes.saturating_mul(shards.into()),
+                _ => subject.shards = shards,
+            }
+        }
     }
 
     /// The subjects that take turns at `load`.
@@ -352,12 +409,7 @@ impl Scenario {
     fn check(&self) -> Result<(), ScenarioError> {
         let subjects = distinct("subject", self.subject.iter().map(|subject| &subject.name))?;
         let loads = distinct("load", self.load.iter().map(|load| &load.name))?;
-        let is_misplaced = |it: &&Subject| {
-            it.copies > 0 && !matches!(it.kind, SubjectKind::GatewayEcho | SubjectKind::Valkey)
-        };
-        if let Some(subject) = self.subject.iter().find(is_misplaced) {
-            return Err(ScenarioError::Copies(subject.name.clone()));
-        }
+        self.subject.iter().try_for_each(Subject::check)?;
         for load in &self.load {
             for subject in &load.subjects {
                 known("subject", subject, &subjects)?;
@@ -447,6 +499,8 @@ pub enum ScenarioError {
         "`{0}` has copies, but is no gateway_echo or valkey; a ring takes the setting replication"
     )]
     Copies(String),
+    #[error("`{0}` has a volume, but is neither valkey nor a ring without apart and data_dir")]
+    Volume(String),
     #[error("goal `{0}` has both at_most and at_least")]
     TwoBounds(String),
 }
@@ -573,6 +627,43 @@ mod tests {
         };
         assert!(with("gateway_echo").is_ok() && with("valkey").is_ok());
         assert!(matches!(with("ring"), Err(ScenarioError::Copies(_))));
+    }
+
+    #[test]
+    fn a_volume_that_would_not_be_used_is_an_error() {
+        let with = |fields: &str| {
+            Scenario::parse(
+                &SMALL.replace("kind = \"ring\"", &format!("volume = 'slowed'\n{fields}")),
+            )
+        };
+        assert_eq!(
+            with("kind = 'ring'").unwrap().subject[0].volume(),
+            Some(Model::SLOWED)
+        );
+        for wrong in [
+            "kind = 'redis'",
+            "kind = 'ring'\napart = true",
+            "kind = 'ring'\nsettings = { data_dir = '' }",
+        ] {
+            assert!(
+                matches!(with(wrong), Err(ScenarioError::Volume(_))),
+                "{wrong}"
+            );
+        }
+    }
+
+    #[test]
+    fn valkey_gets_as_many_primaries_and_connections_as_the_ring_has_shards() {
+        let mut scenario = Scenario::parse(built_in::text("deployed").unwrap()).unwrap();
+        scenario.fit_to_cores(4);
+        let [ring, valkey] = [0, 1].map(|it| &scenario.subject[it]);
+        assert_eq!((ring.nodes, ring.shards, valkey.nodes), (3, 4, 12));
+        assert_eq!(
+            [ring, valkey].map(|it| scenario.load[0].sized(it).connections),
+            [96; 2]
+        );
+        let total = &Scenario::parse(SMALL).unwrap().load[0];
+        assert_eq!(total.sized(ring).connections, total.connections);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::report::result::{GoalOutcome, ResultFile};
 use crate::report::table::{Table, figure};
 use crate::report::unit::Unit;
 use crate::run;
-use crate::scenario::Goal;
+use crate::scenario::{Goal, built_in};
 use crate::verdict::{Bound, Verdict};
 
 /// A goal and its latest figure.
@@ -73,8 +73,8 @@ fn tales(runs: &[(String, ResultFile)]) -> Result<Vec<Tale>> {
         (run::failover::NAME.to_owned(), run::failover::goals()?),
         (run::etcd::NAME.to_owned(), run::etcd::goals()?),
     ];
-    for name in run::stored()? {
-        let goals = run::load_scenario(&name)?.0.goal;
+    for name in built_in::names() {
+        let goals = run::load_scenario(&name)?.goal;
         scenarios.push((name, goals));
     }
     let mut tales = Vec::new();
@@ -111,7 +111,7 @@ fn latest(runs: &[(String, ResultFile)], scenario: &str, goal: &Goal) -> Option<
 
 /// The section with the deployed ring's ratios to Valkey and their bounds, in the order of their scenario.
 fn beside_valkey(runs: &[(String, ResultFile)]) -> Result<String> {
-    let (scenario, _) = run::load_scenario(DEPLOYED)?;
+    let scenario = run::load_scenario(DEPLOYED)?;
     let mut table = Table::new(&[
         "load",
         "Chordite over Valkey",

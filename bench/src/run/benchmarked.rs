@@ -14,7 +14,6 @@ use super::log_watch::LogCounters;
 use super::stall::StallWatch;
 use super::turn::Findings;
 use crate::measure::{Figures, Measure};
-use crate::scenario::extras::LoadExtras;
 use crate::scenario::{
     Distribution, GeneratorKind, Load, LoadKind, Protocol, Scenario, Subject, SubjectKind, Through,
 };
@@ -27,7 +26,6 @@ pub(super) struct Benchmarked<'a> {
     pub(super) scenario: &'a Scenario,
     pub(super) running: &'a Running,
     pub(super) load: &'a Load,
-    pub(super) extras: LoadExtras,
 }
 
 /// Whether the load is a closed loop of one kind of request without a warm-up, in the Redis
@@ -50,10 +48,10 @@ impl Benchmarked<'_> {
     /// The command that writes a key of the load. Other commands than those with [`KEY`] create their own keys,
     /// unless the load names one.
     pub(super) fn fill(&self) -> Option<String> {
-        let commands = &self.extras.commands;
+        let commands = &self.load.commands;
         let has_strings = commands.is_empty() || commands.iter().any(|it| it.contains(KEY));
         let set = || has_strings.then(|| self.on_random_key("SET", "__data__"));
-        self.extras.fill.clone().or_else(set)
+        self.load.fill.clone().or_else(set)
     }
 
     pub(super) fn preload(&self, folder: &Path) -> Result<()> {
@@ -66,7 +64,7 @@ impl Benchmarked<'_> {
 
     /// The length of a turn.
     pub(super) fn seconds(&self) -> f64 {
-        let most = self.extras.seconds.filter(|it| *it > 0.0);
+        let most = self.load.seconds.filter(|it| *it > 0.0);
         most.map_or(self.scenario.seconds, |it| it.min(self.scenario.seconds))
     }
 
@@ -121,7 +119,7 @@ impl Benchmarked<'_> {
 
     /// The commands of one request. Those from a scenario have been tried once.
     fn commands(&self) -> Result<Vec<Vec<String>>> {
-        if self.extras.commands.is_empty() {
+        if self.load.commands.is_empty() {
             return Ok(vec![words(&match (self.load.incr, self.load.puts > 0.0) {
                 (true, _) => self.on_random_key("INCR", "").replace("key:", "count:"),
                 (false, true) => self.on_random_key("SET", "__data__"),
@@ -130,7 +128,7 @@ impl Benchmarked<'_> {
         }
         let mut client = self.running.login().client(self.targets()?[0])?;
         let mut digest = String::new();
-        if let Some(script) = &self.extras.script {
+        if let Some(script) = &self.load.script {
             for target in self.targets()? {
                 let mut client = self.running.login().client(target)?;
                 digest = text(client.ask(&[&["SCRIPT", "LOAD", script]])?)?;
@@ -142,7 +140,7 @@ impl Benchmarked<'_> {
                 .replace(REMOTE, &remote)
                 .replace(KEY, key.trim())
         };
-        let commands = Vec::from_iter(self.extras.commands.iter().map(|it| words(&fill_in(it))));
+        let commands = Vec::from_iter(self.load.commands.iter().map(|it| words(&fill_in(it))));
         let borrowed = commands.iter().map(|it| it.iter().map(String::as_str));
         let borrowed = Vec::from_iter(borrowed.map(Vec::from_iter));
         let reply = client.ask(&Vec::from_iter(borrowed.iter().map(Vec::as_slice)))?;

@@ -6,7 +6,6 @@ use anyhow::{Result, ensure};
 
 use super::benchmarked::can_send;
 use crate::report::result::Rounds;
-use crate::scenario::extras::Extras;
 use crate::scenario::{GeneratorKind, Load, LoadKind, Scenario};
 use crate::valkey_benchmark::{self, PROGRAM};
 
@@ -24,14 +23,13 @@ pub enum Client {
 /// `client` says, and is left out if it is missing. Tells `rounds` the client of each load.
 pub(super) fn benchmarked_loads(
     scenario: &Scenario,
-    extras: &Extras,
     client: Client,
     rounds: &mut Rounds,
 ) -> Result<BTreeSet<String>> {
-    let is_chosen = client == Client::ValkeyBenchmark || extras.valkey_benchmark;
+    let is_chosen = client == Client::ValkeyBenchmark || scenario.valkey_benchmark;
     let mut names = BTreeSet::new();
     for load in &scenario.load {
-        let has_commands = !extras.of_load(load).commands.is_empty();
+        let has_commands = !load.commands.is_empty();
         ensure!(
             !has_commands || can_send(scenario, load),
             "load {} has commands, so it must be a closed loop of `resp`",

@@ -21,7 +21,9 @@ pub fn run(options: &RunOptions) -> Result<()> {
         ..
     } = options;
     ensure!(
-        rounds.is_none() && [raw, build, beside].iter().all(|it| it.is_none()),
+        options.is_whole()
+            && rounds.is_none()
+            && [raw, build, beside].iter().all(|it| it.is_none()),
         "{NAME} takes only --out and --seconds"
     );
     let binaries = Binaries::ready()?;

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use harness::machine::Machine;
-use harness::volume;
 use reporting::{SUMMARY_FILE, Summary};
 
 use super::benchmarked::Benchmarked;
@@ -23,26 +22,14 @@ use crate::binaries::Binaries;
 use crate::measure::{self, Figures, Measure};
 use crate::report::costs::{Cost, Costs, Counts, Threads};
 use crate::report::result::Rounds;
-use crate::scenario::extras::Extras;
 use crate::scenario::{Cell, FRAMES, Load, LoadKind, Protocol, Scenario, Subject, WRITTEN};
 use crate::subjects::subject::{self, Running};
 
 /// A scenario with all that the command line has decided.
 pub(super) struct Plan {
     pub(super) scenario: Scenario,
-    pub(super) extras: Extras,
     /// The names of the loads that `valkey-benchmark` sends.
     pub(super) benchmarked: BTreeSet<String>,
-}
-
-impl Plan {
-    /// Why a subject cannot run on this machine; `None` if it can.
-    fn absence(&self, subject: &Subject) -> Option<String> {
-        subject::absence(subject).or_else(|| {
-            self.extras.of_subject(subject).volume()?;
-            Some(format!("{}: {}", subject.name, volume::obstacle()?))
-        })
-    }
 }
 
 /// The state of a running scenario.
@@ -85,16 +72,16 @@ impl<'a> Round<'a> {
         let turns = per_round.sum::<usize>() as u64 * u64::from(scenario.rounds);
         let steps = Steps::new(turns + scenario.subject.len() as u64);
         for subject in &scenario.subject {
-            if let Some(reason) = plan.absence(subject) {
+            if let Some(reason) = subject::absence(subject) {
                 steps.next(format!("left out: {reason}"));
                 round.rounds.skip(&subject.name, reason);
             }
         }
         let mut groups = Vec::new();
         for subject in &scenario.subject {
-            let group = plan.extras.of_subject(subject).group;
+            let group = &subject.group;
             if !groups.contains(&group) {
-                round.group(&group, &steps)?;
+                round.group(group, &steps)?;
                 groups.push(group);
             }
         }
@@ -103,11 +90,9 @@ impl<'a> Round<'a> {
 
     /// Starts the subjects of a group, lets them take all their rounds, and stops them.
     fn group(&mut self, group: &str, steps: &Steps) -> Result<()> {
-        let Plan {
-            scenario, extras, ..
-        } = self.plan;
+        let scenario = self.turns.scenario;
         let mut subjects = Vec::from_iter(&scenario.subject);
-        subjects.retain(|it| extras.of_subject(it).group == group);
+        subjects.retain(|it| it.group == group);
         subjects.retain(|it| !self.rounds.is_skipped(&it.name));
         for subject in subjects.iter().filter(|subject| !subject.fresh) {
             steps.next(format!("start {}", subject.name));
@@ -163,7 +148,7 @@ impl<'a> Round<'a> {
                     rate: rate_of(&cell, load, &found_before)?,
                     batch: batch_of(load, &found_before)?,
                 };
-                let sized = self.plan.extras.sized(load, subject);
+                let sized = load.sized(subject);
                 let turn = self.turn(subject, &sized, given, &folder);
                 let found = turn.with_context(|| format!("{} at {}", subject.name, load.name))?;
                 self.rounds.add(&cell, &found.figures);
@@ -234,8 +219,8 @@ impl<'a> Round<'a> {
         files: &Path,
     ) -> Result<Findings> {
         let counts = self
-            .plan
-            .extras
+            .turns
+            .scenario
             .wakes
             .then(|| wakes::read(running))
             .transpose()?;
@@ -291,12 +276,10 @@ impl<'a> Round<'a> {
     }
 
     fn meter(&self, running: &Running, load: &Load) -> Result<Option<Meter>> {
-        let Plan {
-            scenario, extras, ..
-        } = self.plan;
-        let commands = extras.of_load(load).commands.len().max(1);
+        let scenario = self.turns.scenario;
+        let commands = load.commands.len().max(1);
         let length = Duration::from_secs_f64(scenario.seconds);
-        match (running.ring().filter(|_| extras.costs), load.kind) {
+        match (running.ring().filter(|_| scenario.costs), load.kind) {
             (Some(ring), LoadKind::Idle) => Meter::of_idle(ring).map(Some),
             (Some(ring), LoadKind::Requests) if load.protocol == Protocol::Resp => {
                 Meter::of_requests(ring, commands, length).map(Some)
@@ -313,7 +296,6 @@ impl<'a> Round<'a> {
                 scenario: &self.plan.scenario,
                 running,
                 load,
-                extras: self.plan.extras.of_load(load),
             })
     }
 
@@ -329,16 +311,14 @@ impl<'a> Round<'a> {
     }
 
     fn core_of(&self, subject: &Subject) -> Option<usize> {
-        let is_pinned = !self.plan.extras.of_subject(subject).unpinned;
-        self.plan.scenario.server_core.filter(|_| is_pinned)
+        self.plan.scenario.server_core.filter(|_| !subject.unpinned)
     }
 
     fn start(&mut self, subject: &Subject) -> Result<Running> {
         self.starts += 1;
         let folder = self.folder_of(subject);
         let core = self.core_of(subject);
-        let volume = self.plan.extras.of_subject(subject).volume();
-        let running = Running::start_on(volume, self.turns.binaries, &folder, subject, core)
+        let running = Running::start(self.turns.binaries, &folder, subject, core)
             .with_context(|| format!("start {}", subject.name))?;
         self.rounds.describe(running.about());
         Ok(running)
@@ -369,7 +349,7 @@ impl<'a> Round<'a> {
             if !taken || !load.is_preloaded() || written.contains(&keys) {
                 continue;
             }
-            self.write_keys(subject, running, &self.plan.extras.sized(load, subject))?;
+            self.write_keys(subject, running, &load.sized(subject))?;
             written.push(keys);
         }
         Ok(())

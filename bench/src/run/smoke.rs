@@ -87,8 +87,7 @@ fn everything(binaries: &Binaries, work: &Path, folder: &Path) -> Result<Rounds>
         steps.next(what);
         let (run, files) = (run_of(&ring, load), folder.join(load.name()));
         let read = || Ok(Cpu::of_all(&ring.pids())?);
-        let (outcome, span) =
-            Span::of(&run, None, &binaries.loadgen, &files, read).context(what)?;
+        let (outcome, span) = Span::of(&run, &binaries.loadgen, &files, read).context(what)?;
         let cpu = read()?.since(&span.first).mul_f64(span.share());
         steps.print(&format!(
             "\n{what}\n$ {}\n{}",
@@ -154,6 +153,7 @@ fn run_of(ring: &Ring, load: Load) -> Run {
     Run {
         targets,
         language,
+        password: None,
         is_direct: false,
         connections: u32::from(NODES) * 2,
         depth: 4,

@@ -27,7 +27,6 @@ impl<T: Send> Span<T> {
     /// Runs the generator, and calls `read` at the end of its warm-up.
     pub(super) fn of(
         run: &Run,
-        password: Option<&str>,
         loadgen: &Path,
         folder: &Path,
         read: impl Fn() -> Result<T> + Sync,
@@ -42,7 +41,7 @@ impl<T: Send> Span<T> {
         };
         let (outcome, later) = thread::scope(|scope| {
             let later = scope.spawn(read_later);
-            let outcome = run.carry_out_with(password, loadgen, folder);
+            let outcome = run.carry_out(loadgen, folder);
             drop(stop);
             (outcome, later.join())
         });

@@ -118,8 +118,7 @@ impl Turns<'_> {
         run.lookups = None;
         // A preload has to be a run. A short time instead of one request would fail if the machine stood still.
         run.length = Duration::ZERO;
-        run.carry_out_with(running.password(), &self.binaries.loadgen, folder)?
-            .faultless()?;
+        run.carry_out(&self.binaries.loadgen, folder)?.faultless()?;
         Ok(())
     }
 
@@ -134,13 +133,7 @@ impl Turns<'_> {
         let forecast = self.forecast(running, load, folder)?;
         let watch = load.watch.then(|| watch_space(running.admins()));
         let read = || Counters::read(running);
-        let (outcome, span) = Span::of(
-            &run,
-            running.password(),
-            &self.binaries.loadgen,
-            folder,
-            read,
-        )?;
+        let (outcome, span) = Span::of(&run, &self.binaries.loadgen, folder, read)?;
         // The time in which the nodes show their metrics is no cost of the load.
         let cpu = running.cpu_time()?;
         let last = Counters { cpu, ..read()? };
@@ -179,6 +172,7 @@ impl Turns<'_> {
         Ok(Run {
             targets,
             language,
+            password: running.password().map(str::to_owned),
             is_direct: running.needs_slots(load.through),
             connections: load.connections,
             depth: load.depth,
@@ -242,7 +236,7 @@ impl Turns<'_> {
         );
         let mut reads = self.run(running, load, Given::default())?;
         (reads.puts, reads.lookups) = (0.0, None);
-        let read = reads.carry_out_with(running.password(), &self.binaries.loadgen, folder)?;
+        let read = reads.carry_out(&self.binaries.loadgen, folder)?;
         read.faultless()?;
         let told = |name| running.metric(name);
         let seconds =

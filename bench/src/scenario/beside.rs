@@ -107,7 +107,7 @@ fn compare(load: &mut Load, subject: &str, twin: &str) -> Option<Goal> {
 }
 
 /// The end of a twin's name.
-pub(super) const SUFFIX: &str = "-beside";
+const SUFFIX: &str = "-beside";
 
 /// This build may cost at most this many times as much as the other one.
 const RATIO_MAX: f64 = 1.03;

@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 
 use serde::Deserialize;
 
-use super::Cell;
+use super::{Cell, Subject};
 use crate::flood;
 
 #[derive(Clone, PartialEq, Debug, Deserialize)]
@@ -29,6 +29,9 @@ pub struct Load {
     /// Total over all nodes.
     #[serde(default = "fifty")]
     pub connections: u32,
+    /// `connections` is the number for each shard of a ring.
+    #[serde(default)]
+    per_shard: bool,
     /// Requests in flight on each connection.
     #[serde(default = "one_request")]
     pub depth: u32,
@@ -47,6 +50,15 @@ pub struct Load {
     /// Sends only INCR, in place of reads and writes; RESP only.
     #[serde(default)]
     pub incr: bool,
+    /// The commands of one request, in place of reads and writes.
+    #[serde(default)]
+    pub commands: Vec<String>,
+    /// Lua that the server loads before a turn.
+    pub script: Option<String>,
+    /// The command that writes a key for `commands`, before the first turn.
+    pub fill: Option<String>,
+    /// The most seconds of a turn of `valkey-benchmark`, if that is less than the scenario's.
+    pub seconds: Option<f64>,
     /// How writes over the DHT API are confirmed, since a PUT has no answer.
     #[serde(default)]
     pub confirm: Confirm,
@@ -96,6 +108,16 @@ pub struct Load {
 }
 
 impl Load {
+    /// This load with the number of connections that `subject` gets.
+    pub(crate) fn sized(&self, subject: &Subject) -> Self {
+        let mut sized = self.clone();
+        if self.per_shard {
+            let shards = u32::from(subject.nodes) * u32::from(subject.shards.max(1));
+            sized.connections = self.connections.saturating_mul(shards);
+        }
+        sized
+    }
+
     /// The load whose rate this one follows, and the factor.
     pub(crate) fn relative_rate(&self) -> Option<(&String, f64)> {
         let whole = self.rate_of.as_ref().map(|other| (other, self.rate_times));

@@ -22,7 +22,7 @@ use crate::run::log_watch::LogCounters;
 use crate::subjects::admin;
 use crate::subjects::volumes::Volumes;
 
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct RingOptions {
     /// Number of nodes.
     pub nodes: u16,
@@ -34,6 +34,8 @@ pub struct RingOptions {
     pub settings: Vec<(String, String)>,
     /// Limit of open descriptors for each process; `None`: the system's limit.
     pub descriptors: Option<u32>,
+    /// The volume that each node gets for its data; `None`: all share the local disk.
+    pub volume: Option<Model>,
     /// Core of all processes; `None` lets the kernel choose.
     pub core: Option<usize>,
 }
@@ -92,16 +94,6 @@ impl Ring {
         folder: &Path,
         options: &RingOptions,
     ) -> Result<Self, RingError> {
-        Self::start_on(None, binaries, folder, options)
-    }
-
-    /// Like `start`. With a model, each node of a ring that is not apart gets a volume for its data.
-    pub(crate) fn start_on(
-        volume: Option<Model>,
-        binaries: &Binaries,
-        folder: &Path,
-        options: &RingOptions,
-    ) -> Result<Self, RingError> {
         if options.apart {
             return Self::start_apart(binaries, folder, options);
         }
@@ -109,7 +101,7 @@ impl Ring {
         let options = &options.as_deployed(&binaries.chordite, &folder.join("init"))?;
         let ring_folder = folder.join("ring");
         let place = |number| ring_folder.join(format!("node-{number}/{VOLUME}"));
-        let volumes = Volumes::mount(volume, (0..options.nodes).map(place))?;
+        let volumes = Volumes::mount(options.volume, (0..options.nodes).map(place))?;
         let mut dev = match options.descriptors {
             None => Program::new(&binaries.chordite),
             Some(limit) => Program::new("prlimit")

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail};
 use harness::certs::Pems;
 use harness::machine;
 use harness::usage::{self, Cpu, resident_bytes};
-use harness::volume::Model;
+use harness::volume;
 
 use crate::binaries::Binaries;
 use crate::flood;
@@ -83,9 +83,17 @@ impl CpuTime {
 /// Why a subject cannot run on this machine; `None` if it can.
 #[must_use]
 pub fn absence(subject: &Subject) -> Option<String> {
-    let program = brand(subject.kind)?.program();
-    let is_absent = !process::is_installed(program);
-    is_absent.then(|| format!("{}: {program} is not installed", subject.name))
+    let missing = brand(subject.kind)
+        .map(Brand::program)
+        .filter(|it| !process::is_installed(it));
+    let reason = match missing {
+        Some(program) => format!("{program} is not installed"),
+        None => subject
+            .volume()
+            .and_then(|_| volume::obstacle())?
+            .to_string(),
+    };
+    Some(format!("{}: {reason}", subject.name))
 }
 
 fn brand(kind: SubjectKind) -> Option<Brand> {
@@ -111,17 +119,6 @@ impl Running {
         subject: &Subject,
         core: Option<usize>,
     ) -> Result<Self> {
-        Self::start_on(None, binaries, folder, subject, core)
-    }
-
-    /// Like `start`. With a model, each server of a ring or of Valkey gets a volume for its data.
-    pub(crate) fn start_on(
-        volume: Option<Model>,
-        binaries: &Binaries,
-        folder: &Path,
-        subject: &Subject,
-        core: Option<usize>,
-    ) -> Result<Self> {
         let server = match subject.kind {
             SubjectKind::Echo => start_echo(binaries, folder, core)?,
             SubjectKind::DurableFloor | SubjectKind::DurableTlsFloor => {
@@ -129,14 +126,14 @@ impl Running {
             }
             SubjectKind::GatewayEcho => start_gateway_echo(binaries, folder, subject.copies, core)?,
             SubjectKind::Ring => match &subject.build {
-                None => Server::Ring(start_ring(volume, binaries, folder, subject, core)?),
+                None => Server::Ring(start_ring(binaries, folder, subject, core)?),
                 Some(build) => {
                     let binaries = binaries.with_build(build)?;
-                    Server::Ring(start_ring(volume, &binaries, folder, subject, core)?)
+                    Server::Ring(start_ring(&binaries, folder, subject, core)?)
                 }
             },
             SubjectKind::Disk => Server::Disk(folder.to_owned()),
-            SubjectKind::Valkey => Server::Valkey(Valkey::start(volume, folder, subject, core)?),
+            SubjectKind::Valkey => Server::Valkey(Valkey::start(folder, subject, core)?),
             SubjectKind::Redis => start_rival(Brand::Redis, folder, subject, core)?,
             SubjectKind::Memcached => start_rival(Brand::Memcached, folder, subject, core)?,
         };
@@ -530,7 +527,6 @@ fn start_rival(
 /// Starts rings until one fits. A node's position on the circle follows from its name, and its name
 /// from its port, so every start gives other positions.
 fn start_ring(
-    volume: Option<Model>,
     binaries: &Binaries,
     folder: &Path,
     subject: &Subject,
@@ -554,10 +550,11 @@ fn start_ring(
         shards: subject.shards,
         settings: settings.into_iter().collect(),
         descriptors: subject.descriptors,
+        volume: subject.volume(),
         core,
     };
     for draw in 0..DRAWS_MAX {
-        let ring = Ring::start_on(volume, binaries, &folder.join(draw.to_string()), &options)?;
+        let ring = Ring::start(binaries, &folder.join(draw.to_string()), &options)?;
         if subject.remote_share_min == 0.0 {
             return Ok(ring);
         }

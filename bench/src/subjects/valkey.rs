@@ -10,7 +10,6 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use harness::certs::Pems;
 use harness::resp::Reply;
-use harness::volume::Model;
 
 use crate::deadline;
 use crate::process::{self, Program};
@@ -32,12 +31,7 @@ pub(crate) struct Valkey {
 
 impl Valkey {
     /// Starts the servers, and waits until every replica follows its primary.
-    pub(crate) fn start(
-        volume: Option<Model>,
-        folder: &Path,
-        subject: &Subject,
-        core: Option<usize>,
-    ) -> Result<Self> {
+    pub(crate) fn start(folder: &Path, subject: &Subject, core: Option<usize>) -> Result<Self> {
         let (nodes, copies) = (
             usize::from(subject.nodes),
             usize::from(subject.copies.max(1)),
@@ -51,7 +45,7 @@ impl Valkey {
             password: subject.settings.get(PASSWORD).cloned(),
         };
         let place = |number: usize| folder.join(format!("{number}/volume"));
-        let volumes = Volumes::mount(volume, (0..nodes * copies).map(place))?;
+        let volumes = Volumes::mount(subject.volume(), (0..nodes * copies).map(place))?;
         let (mut servers, mut targets) = (Vec::new(), Vec::<String>::new());
         for number in 0..nodes * copies {
             let mut settings = subject.settings.clone();

@@ -79,7 +79,7 @@ fn silence_primary(folder: &Path, hold: Duration) -> Result<(String, Vec<Event>)
         "name = 'valkey'\nkind = 'valkey'\nnodes = 3\ncopies = 2\n\
          settings = {{ cluster-node-timeout = '{NODE_TIMEOUT_MS}' }}"
     ))?;
-    let valkey = Valkey::start(None, folder, &subject, None)?;
+    let valkey = Valkey::start(folder, &subject, None)?;
     let seed: SocketAddr = valkey.primaries[0].address.parse()?;
     let witness = Witness::start(Rival::Valkey.name(), "key", hold, || cluster_client(seed))?;
     let events = silence(witness, valkey.primaries[1].process.pid())?;

@@ -51,7 +51,7 @@ impl Turns<'_> {
         })?;
         let start = Instant::now();
         // A client that fails, or that ends only after the flood, counts as unanswered.
-        let summary = match run.carry_out_with(running.password(), &self.binaries.loadgen, folder) {
+        let summary = match run.carry_out(&self.binaries.loadgen, folder) {
             Ok(outcome) if start.elapsed() < length => outcome.summary,
             _ => Summary::default(),
         };

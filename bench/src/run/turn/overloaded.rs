@@ -24,7 +24,7 @@ impl Turns<'_> {
     ) -> Result<Figures> {
         let run = self.run(running, load, given)?;
         let watch = Watch::start(running.admins(), Served::look);
-        let outcome = run.carry_out_with(running.password(), &self.binaries.loadgen, folder)?;
+        let outcome = run.carry_out(&self.binaries.loadgen, folder)?;
         let served = watch.stop()?;
         let (counts, wall_s) = (&outcome.summary.counts, outcome.summary.wall_s);
         Ok(Figures::from([

@@ -25,11 +25,10 @@ impl Turns<'_> {
         folder: &Path,
     ) -> Result<Figures> {
         let run = self.run(running, load, given)?;
-        let password = running.password().map(str::to_owned);
         let ring = running.ring_mut().context("only a ring has copies")?;
         let (course, read) = thread::scope(|scope| {
             let course = scope.spawn(|| replace_last(ring));
-            let read = run.carry_out_with(password.as_deref(), &self.binaries.loadgen, folder);
+            let read = run.carry_out(&self.binaries.loadgen, folder);
             let course = course.join();
             (course.unwrap_or_else(|it| panic::resume_unwind(it)), read)
         });
