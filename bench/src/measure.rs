@@ -93,21 +93,24 @@ pub enum Measure {
     RepairSeconds,
     /// Records that were sent to fill a new node, over those that it holds then.
     MovedRecords,
+    /// Frames that all nodes receive because one joins.
+    Frames,
     /// Slots that another node has begun to serve.
     MovedSlots,
     /// Requests a second that an open loop meant to send.
     OfferedRate,
     /// Answers to the flood itself that call an existing value absent.
     FloodAbsent,
-    /// Resident memory that all nodes gained during the flood. Under the name `mib`, goals also
-    /// judge the bytes that a restart has written.
-    #[serde(alias = "mib")]
+    /// Resident memory that all nodes gained during the flood.
     FloodMemory,
     /// Time from the end of a flood until all nodes are members, accept writes and use no more
     /// memory and descriptors than before.
     SettleSeconds,
     /// Time from the start of a killed node until it is ready.
     StartSeconds,
+    /// Bytes that a restarted node has written to its modelled volume.
+    #[serde(rename = "mib")]
+    Written,
     /// Records that the recovery read each second on one core.
     RecoveryRate,
     /// Bytes that the recovery read each second on one core.
@@ -153,7 +156,8 @@ impl Measure {
             Self::UnansweredLookups => "lookups",
             Self::MovedSlots => "slots",
             Self::Faults | Self::FloodAbsent | Self::WrongReads => "answers",
-            Self::FloodMemory => "MiB",
+            Self::FloodMemory | Self::Written => "MiB",
+            Self::Frames => "frames",
             Self::RecordsPerBatch => "records",
             Self::StartSeconds | Self::SettleSeconds | Self::RepairSeconds => "s",
             Self::RecoveryThroughput => "MB/s",
@@ -201,12 +205,14 @@ impl Measure {
             Self::WrongReads => "wrong_reads",
             Self::RepairSeconds => "repair_seconds",
             Self::MovedRecords => "moved_records",
+            Self::Frames => "frames",
             Self::MovedSlots => "moved_slots",
             Self::OfferedRate => "offered_rate",
             Self::FloodAbsent => "flood_absent",
             Self::FloodMemory => "flood_memory",
             Self::SettleSeconds => "settle_seconds",
             Self::StartSeconds => "start_seconds",
+            Self::Written => "mib",
             Self::RecoveryRate => "recovery_rate",
             Self::RecoveryThroughput => "recovery_throughput",
         }
@@ -498,7 +504,7 @@ mod tests {
 
     #[test]
     fn names_are_those_of_files() {
-        for name in ["p99_over_p50", "p99_9", "p99_99"] {
+        for name in ["p99_over_p50", "p99_9", "p99_99", "mib"] {
             let measure: Measure = serde_json::from_str(&format!("\"{name}\"")).unwrap();
             assert_eq!(measure.name(), name);
         }

@@ -26,7 +26,6 @@ use reporting::table::Page;
 use self::records::Records;
 use self::unit::Unit;
 use crate::measure::Measure;
-use crate::report::costs::Costs;
 use crate::report::histograms::Latency;
 use crate::report::result::{GoalOutcome, Measurement, ResultFile};
 use crate::report::table::{Table, figure, shown};
@@ -38,14 +37,14 @@ use crate::report::table::{Table, figure, shown};
 pub fn write(result: &ResultFile, turns: &Path, folder: &Path) -> Result<()> {
     result.write(folder)?;
     let latencies = histograms::read(result, folder)?;
-    let (costs, records) = (Costs::read(folder)?, Records::read(folder)?);
+    let records = Records::read(folder)?;
     fs::write(
         folder.join("README.md"),
-        page_with(result, &costs) + &bars(result, &latencies, &records),
+        page(result) + &bars(result, &latencies, &records),
     )?;
     fs::write(
         folder.join(HTML_FILE),
-        html::page(result, (&costs, &records), &latencies, turns)?,
+        html::page(result, &records, &latencies, turns)?,
     )?;
     // A page in Markdown can only link to a picture.
     for (file, picture) in opening::pictures(result, &records, &latencies) {
@@ -73,13 +72,8 @@ pub fn restore_page(result: &ResultFile, folder: &Path) -> Result<()> {
 /// # Errors
 /// If a histogram log is damaged.
 pub fn full_page(result: &ResultFile, folder: &Path) -> Result<String> {
-    let page = page_with(result, &Costs::read(folder)?);
-    Ok(page
-        + &bars(
-            result,
-            &histograms::read(result, folder)?,
-            &Records::read(folder)?,
-        ))
+    let (latencies, records) = (histograms::read(result, folder)?, Records::read(folder)?);
+    Ok(page(result) + &bars(result, &latencies, &records))
 }
 
 /// The reasons why the generator has failed any turn of the result in `folder`.
@@ -121,10 +115,6 @@ fn bars(result: &ResultFile, latencies: &[Latency], records: &Records) -> String
 /// One result: its origin, goals and figures.
 #[must_use]
 pub fn page(result: &ResultFile) -> String {
-    page_with(result, &Costs::default())
-}
-
-fn page_with(result: &ResultFile, costs: &Costs) -> String {
     let mut page = head(result);
     for line in &result.subjects {
         let _ = writeln!(page, "- {line}");
@@ -135,7 +125,7 @@ fn page_with(result: &ResultFile, costs: &Costs) -> String {
     if !result.goals.is_empty() {
         let _ = write!(page, "\n## Goals\n\n{}", goals(&result.goals));
     }
-    for (title, table) in costs.tables(result) {
+    for (title, table) in result.costs.tables(result) {
         let _ = write!(page, "\n## {title}\n\n{table}");
     }
     let _ = write!(
@@ -332,6 +322,7 @@ mod tests {
             subjects: vec!["node: fsync = always, data on ext4 (/dev/vda)".to_owned()],
             skipped: vec!["redis: redis-server is not installed".to_owned()],
             hops: Vec::new(),
+            costs: costs::Costs::default(),
         }
     }
 

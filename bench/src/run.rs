@@ -25,14 +25,13 @@ use anyhow::{Context, Result, ensure};
 use harness::binaries::workspace_dir;
 use harness::machine::Machine;
 use time::UtcDateTime;
-use time::format_description::well_known::Rfc3339;
 
 pub use self::clients::Client;
 use self::round::{Plan, Round};
 use crate::binaries::Binaries;
 use crate::process;
 use crate::report;
-use crate::report::result::{ResultFile, Rounds, SCHEMA};
+use crate::report::result::{ResultFile, Rounds};
 use crate::scenario::{Cell, Scenario, built_in};
 
 /// Changes to a scenario from the command line.
@@ -97,13 +96,13 @@ pub fn scenario(name: &str, options: &RunOptions) -> Result<(ResultFile, PathBuf
     let scenario = &plan.scenario;
     let binaries = Binaries::ready()?;
     let revision = binaries.revision();
-    let started = UtcDateTime::now().truncate_to_second();
+    let started = UtcDateTime::now();
     let parent = options.parent(&binaries);
     // The work folder holds private keys and logs, which do not belong in a result.
     let work = work_folder(&binaries, &parent, "run-")?;
     let files = work.path().join("runs");
-    let (rounds, costs) = match Round::all(&plan, rounds, &binaries, work.path(), &files) {
-        Ok(found) => found,
+    let rounds = match Round::all(&plan, rounds, &binaries, work.path(), &files) {
+        Ok(rounds) => rounds,
         Err(error) => return Err(error.context(kept(work))),
     };
     let date = started.date().to_string();
@@ -112,31 +111,13 @@ pub fn scenario(name: &str, options: &RunOptions) -> Result<(ResultFile, PathBuf
         let folder = folder.file_name().unwrap_or_default();
         copy_folder(&files, &raw.join(folder))?;
     }
-    let mut result = ResultFile {
-        schema: SCHEMA,
-        name: scenario.name.clone(),
-        about: scenario.about.clone(),
-        command: options.command.clone(),
-        started: started.format(&Rfc3339)?,
-        revision,
-        build: options.build.clone(),
-        machine: Machine::here(),
-        measurements: rounds.measurements(),
-        goals: rounds.outcomes(scenario),
-        notes: rounds.notes().to_vec(),
-        subjects: rounds.subjects().to_vec(),
-        skipped: rounds.skipped(),
-        hops: Vec::new(),
-    };
-    result
-        .measurements
-        .retain(|it| !volume_writes::is_for_goals(it));
+    let head = (&*scenario.name, &*scenario.about, &*scenario.goal);
+    let mut result = ResultFile::new(head, options, started, revision, rounds)?;
     let turns = |cell: &Cell| {
         let folders = (1..=scenario.rounds).map(|round| files.join(cell.folder(round)));
         folders.collect()
     };
     report::histograms::keep(&mut result, turns, &folder)?;
-    costs.write(&folder)?;
     report::write(&result, &files, &folder)?;
     Ok((result, folder))
 }

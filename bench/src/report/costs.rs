@@ -1,16 +1,16 @@
 //! The costs of rings beside processor time: mails, wakes, frames, packets, syncs, writes and memory.
 //!
-//! A result keeps them in `costs.json`, because the released `Measure` gets no new variants.
+//! A result keeps them in `costs.json`.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use reporting::stats::Spread;
 use serde::{Deserialize, Serialize};
 
-use super::result::ResultFile;
+use super::result::{ResultFile, read_optional};
 use super::table::{Table, figure};
 use crate::measure::Measure;
 use crate::scenario::Cell;
@@ -39,9 +39,9 @@ pub(crate) struct Threads {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Cost {
-    /// Parcels from one core of a node to another.
+    /// Parcels from one shard of a node to another.
     Mails,
-    /// Times that a core woke another one for its mail.
+    /// Times that a shard woke another one for its mail.
     Wakes,
     /// Frames between nodes.
     Frames,
@@ -52,9 +52,9 @@ pub(crate) enum Cost {
     MemoryMib,
     /// Times that any thread of a server was woken, as the kernel counts them.
     ThreadWakes,
-    /// Requests that went to another core as mail.
+    /// Requests that went to another shard as mail.
     Mailed,
-    /// Reads that a core served from a sleeping one.
+    /// Reads that a shard served from a sleeping one.
     Visited,
     /// Reads that a lease covered, so that they waited for no other host.
     Leased,
@@ -87,12 +87,7 @@ impl Costs {
 
     /// Reads the costs of the result in `folder`. Most scenarios have none.
     pub(crate) fn read(folder: &Path) -> Result<Self> {
-        let path = folder.join(FILE);
-        if !path.exists() {
-            return Ok(Self::default());
-        }
-        let read = || anyhow::Ok(serde_json::from_slice(&input::stored(&path)?)?);
-        read().with_context(|| path.display().to_string())
+        read_optional(&folder.join(FILE))
     }
 
     pub(crate) fn write(&self, folder: &Path) -> Result<()> {

@@ -72,7 +72,7 @@ pub(crate) fn keep(
     records.write(folder)
 }
 
-/// Reads the histograms of the result in `folder`. Results of earlier builds have none.
+/// Reads the histograms of the result in `folder`. A stored result may have none.
 pub(crate) fn read(result: &ResultFile, folder: &Path) -> Result<Vec<Latency>> {
     let mut latencies = Vec::new();
     for cell in cells(result) {

@@ -10,7 +10,6 @@ use reporting::{HLOG_FILE, SUMMARY_FILE, Summary, html};
 use super::opening::{self, CURVES_MAX};
 use super::records::Records;
 use crate::report;
-use crate::report::costs::Costs;
 use crate::report::histograms::{self, Latency};
 use crate::report::result::ResultFile;
 
@@ -23,7 +22,7 @@ use crate::report::result::ResultFile;
 pub fn render(result: &ResultFile, turns: &Path) -> Result<String> {
     page(
         result,
-        (&Costs::read(turns)?, &Records::read(turns)?),
+        &Records::read(turns)?,
         &histograms::read(result, turns)?,
         turns,
     )
@@ -31,7 +30,7 @@ pub fn render(result: &ResultFile, turns: &Path) -> Result<String> {
 
 pub(super) fn page(
     result: &ResultFile,
-    (costs, records): (&Costs, &Records),
+    records: &Records,
     latencies: &[Latency],
     turns: &Path,
 ) -> Result<String> {
@@ -43,7 +42,7 @@ pub(super) fn page(
     if !result.goals.is_empty() {
         page.table(&report::goals(&result.goals).rows);
     }
-    for (title, table) in costs.tables(result) {
+    for (title, table) in result.costs.tables(result) {
         page.element("h2", title);
         page.table(&table.rows);
     }

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use reporting::{Summary, chord_paper};
 
+use super::result::read_optional;
 use crate::scenario::Cell;
 
 /// ½·log2 N by the name of the cell, as the mean of its rounds.
@@ -42,13 +43,7 @@ impl Expected {
 
     /// Reads the file of the result in `folder`. Most results have none.
     pub(super) fn read(folder: &Path) -> Result<Self> {
-        let path = folder.join(FILE);
-        if !path.exists() {
-            return Ok(Self::default());
-        }
-        let name = || path.display().to_string();
-        let text = input::stored(&path).with_context(name)?;
-        Ok(Self(serde_json::from_slice(&text).with_context(name)?))
+        read_optional(&folder.join(FILE)).map(Self)
     }
 }
 

@@ -1,11 +1,11 @@
 //! The facts that the pages need from the generator's files of each turn, which a result does not
-//! keep. A result has them in `records.json`, and results of earlier builds have none.
+//! keep. A result has them in `records.json`, which stored results may lack.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use reporting::html::{Reference, Tagged, Timeline};
 use reporting::outcomes::Outcomes;
 use reporting::verdict::Verdict;
@@ -13,7 +13,7 @@ use reporting::{HLOG_FILE, Summary};
 use serde::{Deserialize, Serialize};
 
 use super::paper::Expected;
-use super::result::{CellHops, ResultFile};
+use super::result::{CellHops, ResultFile, read_optional};
 use crate::scenario::Cell;
 
 #[derive(Default)]
@@ -26,7 +26,6 @@ pub(crate) struct Records {
 #[derive(Serialize, Deserialize)]
 struct Record {
     /// The sum of all rounds.
-    #[serde(with = "StoredOutcomes")]
     outcomes: Outcomes,
     /// With churn: the mean number of members in all rounds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -40,17 +39,6 @@ struct Record {
     /// The generator's verdict on each round.
     #[serde(default)]
     verdicts: Vec<Verdict>,
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(remote = "Outcomes")]
-struct StoredOutcomes {
-    due: u64,
-    answered: u64,
-    late: u64,
-    failed: u64,
-    timed_out: u64,
-    unsent: u64,
 }
 
 impl Records {
@@ -86,7 +74,7 @@ impl Records {
         Some(sum(self.cells.values().map(|it| it.outcomes))).filter(|it| it.due > 0)
     }
 
-    /// The findings of all turns, each with its cell. Results of earlier builds have no verdict.
+    /// The findings of all turns, each with its cell. Stored results may have no verdict.
     pub(super) fn verdict(&self) -> Option<Verdict> {
         let mut all = None;
         for (cell, record) in &self.cells {
@@ -142,14 +130,10 @@ impl Records {
 
     /// Reads the records of the result in `folder`.
     pub(super) fn read(folder: &Path) -> Result<Self> {
-        let (path, paper) = (folder.join(FILE), Expected::read(folder)?);
-        let name = || path.display().to_string();
-        let mut cells = BTreeMap::new();
-        if path.exists() {
-            let text = input::stored(&path).with_context(name)?;
-            cells = serde_json::from_slice(&text).with_context(name)?;
-        }
-        Ok(Self { cells, paper })
+        Ok(Self {
+            cells: read_optional(&folder.join(FILE))?,
+            paper: Expected::read(folder)?,
+        })
     }
 
     fn of(&self, cell: &Cell) -> Option<&Record> {

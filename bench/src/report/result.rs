@@ -1,20 +1,27 @@
 //! A stored result: a folder with `result.json` and a README.
 //!
-//! The schema is numbered, and fields are only added to it. A folder that exists is never
-//! overwritten: a second run on the same day gets a numbered folder.
+//! The schema is numbered, and fields are only added to it, so stored results may lack those with
+//! a default. A folder that exists is never overwritten: a second run on the same day gets a numbered
+//! folder.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
+use anyhow::{Context as _, Result, ensure};
 use harness::machine::{Machine, Revision};
 use reporting::Hops;
 use reporting::stats::Spread;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use time::UtcDateTime;
+use time::format_description::well_known::Rfc3339;
 
+use super::costs::Costs;
 use crate::measure::{Figures, Measure};
 use crate::ratio;
-use crate::scenario::{Cell, Goal, Scenario};
+use crate::run::{RunOptions, failover};
+use crate::scenario::{Cell, Goal, WRITTEN};
 use crate::verdict::{Bound, Verdict};
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -38,19 +45,20 @@ pub struct ResultFile {
     /// Every measure of every cell.
     pub measurements: Vec<Measurement>,
     pub goals: Vec<GoalOutcome>,
-    /// Warnings about single turns. Results of earlier builds lack this field.
+    /// Warnings about single turns.
     #[serde(default)]
     pub notes: Vec<Note>,
-    /// One line for each subject: settings, fsync, and the file system of the data. Results of
-    /// earlier builds lack this field.
+    /// One line for each subject: settings, fsync, and the file system of the data.
     #[serde(default)]
     pub subjects: Vec<String>,
     /// The subjects and loads that were left out on this machine, each with its reason.
     #[serde(default)]
     pub skipped: Vec<String>,
-    /// Results of earlier builds lack this field.
     #[serde(default)]
     pub hops: Vec<CellHops>,
+    /// They have a file of their own.
+    #[serde(skip)]
+    pub(crate) costs: Costs,
 }
 
 /// The hops of one way of routing, summed over all rounds of a cell.
@@ -108,6 +116,7 @@ pub struct Rounds {
     cells: BTreeMap<Cell, BTreeMap<Measure, Vec<f64>>>,
     /// Measures that were only a lower bound in some round. They count as not measured.
     lower_bounds: BTreeSet<(Cell, Measure)>,
+    pub(crate) costs: Costs,
     notes: Vec<Note>,
     subjects: Vec<String>,
     skipped: BTreeMap<String, String>,
@@ -147,21 +156,11 @@ impl Rounds {
         self.notes.push(Note { cell, round, text });
     }
 
-    #[must_use]
-    pub fn notes(&self) -> &[Note] {
-        &self.notes
-    }
-
     /// Adds the line that describes a subject, unless it is there already.
     pub fn describe(&mut self, line: &str) {
         if !self.subjects.iter().any(|known| known == line) {
             self.subjects.push(line.to_owned());
         }
-    }
-
-    #[must_use]
-    pub fn subjects(&self) -> &[String] {
-        &self.subjects
     }
 
     /// Records why the subject `name` is left out.
@@ -247,11 +246,6 @@ impl Rounds {
             verdict,
         }
     }
-
-    #[must_use]
-    pub fn outcomes(&self, scenario: &Scenario) -> Vec<GoalOutcome> {
-        scenario.goal.iter().map(|goal| self.judge(goal)).collect()
-    }
 }
 
 /// The figure that a goal judges. A median would hide a stall or a wrong value in one round.
@@ -263,29 +257,60 @@ pub(super) const fn judged(measure: Measure, rounds: Spread) -> f64 {
 }
 
 impl ResultFile {
+    /// The result of the scenario `name`, whose `rounds` have just ended.
+    pub(crate) fn new(
+        (name, about, goals): (&str, &str, &[Goal]),
+        options: &RunOptions,
+        started: UtcDateTime,
+        revision: Revision,
+        rounds: Rounds,
+    ) -> Result<Self> {
+        Ok(Self {
+            schema: SCHEMA,
+            name: name.to_owned(),
+            about: about.to_owned(),
+            command: options.command.clone(),
+            started: started.truncate_to_second().format(&Rfc3339)?,
+            revision,
+            build: options.build.clone(),
+            machine: Machine::here(),
+            measurements: rounds.measurements(),
+            goals: goals.iter().map(|goal| rounds.judge(goal)).collect(),
+            skipped: rounds.skipped(),
+            notes: rounds.notes,
+            subjects: rounds.subjects,
+            hops: Vec::new(),
+            costs: rounds.costs,
+        })
+    }
+
     /// Reads the result in `folder`. Any schema other than [`SCHEMA`] is an error.
-    pub fn read(folder: &Path) -> io::Result<Self> {
+    pub fn read(folder: &Path) -> Result<Self> {
         let path = folder.join(RESULT_FILE);
-        let text = input::stored(&path).map_err(|error| {
-            io::Error::new(error.kind(), format!("{}: {error}", path.display()))
-        })?;
-        let odd = |what: String| {
-            io::Error::new(
-                io::ErrorKind::InvalidData,
-                format!("{}: {what}", path.display()),
-            )
-        };
-        let result: Self = serde_json::from_slice(&text).map_err(|error| odd(error.to_string()))?;
-        if result.schema != SCHEMA {
-            return Err(odd(format!("schema {}, expected {SCHEMA}", result.schema)));
+        let mut result: Self = read_json(&path)?;
+        let schema = result.schema;
+        ensure!(
+            schema == SCHEMA,
+            "{}: schema {schema}, expected {SCHEMA}",
+            path.display()
+        );
+        result.costs = Costs::read(folder)?;
+        // Results of 0.4.0 store two measures under the names of others.
+        for goal in &mut result.goals {
+            goal.measure = match (goal.measure, goal.of.split_kind()) {
+                (Measure::MovedRecords, _) if result.name == failover::NAME => Measure::Frames,
+                (Measure::FloodMemory, Some((_, WRITTEN))) => Measure::Written,
+                (measure, _) => measure,
+            };
         }
         Ok(result)
     }
 
-    pub fn write(&self, folder: &Path) -> io::Result<()> {
+    pub fn write(&self, folder: &Path) -> Result<()> {
         let mut text = serde_json::to_vec_pretty(self)?;
         text.push(b'\n');
-        fs::write(folder.join(RESULT_FILE), text)
+        fs::write(folder.join(RESULT_FILE), text)?;
+        self.costs.write(folder)
     }
 
     /// Number of goals that have a bound and were not left out on this machine.
@@ -316,6 +341,19 @@ impl ResultFile {
         let verdicts = self.goals.iter().filter_map(|goal| goal.verdict);
         verdicts.filter(|verdict| *verdict != Verdict::Skipped)
     }
+}
+
+/// Reads a JSON file that only some results have.
+pub(super) fn read_optional<T: DeserializeOwned + Default>(path: &Path) -> Result<T> {
+    match path.exists() {
+        true => read_json(path),
+        false => Ok(T::default()),
+    }
+}
+
+fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T> {
+    let read = || anyhow::Ok(serde_json::from_slice(&input::stored(path)?)?);
+    read().with_context(|| path.display().to_string())
 }
 
 /// Version of the schema that this build writes.
@@ -369,7 +407,7 @@ mod tests {
             assert_eq!(rounds.judge(&goal).verdict, Some(Verdict::Met));
             rounds.withdraw(&cell(withdrawn), 3, &[Measure::P50, Measure::P99]);
             assert_eq!(rounds.judge(&goal).verdict, Some(Verdict::Unmeasured));
-            assert!(rounds.notes()[0].text.contains(": p50 ≥ "));
+            assert!(rounds.notes[0].text.contains(": p50 ≥ "));
             assert_eq!(rounds.measurements().len(), 1);
         }
     }
@@ -401,31 +439,45 @@ mod tests {
         let (first, second) = (make(), make());
         assert!(first.ends_with("2026-01-02-floor-0123456"));
         assert!(second.ends_with("2026-01-02-floor-0123456-2"));
-        let mut result = ResultFile {
-            schema: SCHEMA,
-            name: "floor".to_owned(),
-            about: "x".to_owned(),
-            command: "bench run floor".to_owned(),
-            started: "2026-01-02T00:00:00Z".to_owned(),
-            revision,
-            build: None,
-            machine: Machine::here(),
-            measurements: rounds().measurements(),
-            goals: vec![
-                rounds().judge(&goal("at_most = 4.0")),
-                rounds().judge(&goal("at_most = 1.0")),
-                rounds().judge(&goal("")),
-            ],
-            notes: vec![],
-            subjects: vec![],
-            skipped: vec![],
-            hops: vec![],
-        };
+        let goals = ["at_most = 4.0", "at_most = 1.0", ""].map(goal);
+        let (options, now) = (RunOptions::default(), UtcDateTime::now());
+        let mut result =
+            ResultFile::new(("floor", "x", &goals), &options, now, revision, rounds()).unwrap();
         assert_eq!((result.misses(), result.judged()), (1, 2));
         result.write(&first).unwrap();
         assert_eq!(ResultFile::read(&first).unwrap(), result);
         result.schema += 1;
         result.write(&second).unwrap();
         assert!(ResultFile::read(&second).is_err());
+    }
+
+    #[test]
+    fn every_stored_result_opens_with_the_true_names_of_its_measures() {
+        for entry in fs::read_dir(harness::binaries::workspace_dir().join("results")).unwrap() {
+            let folder = entry.unwrap().path();
+            let stored: serde_json::Value = read_optional(&folder.join(RESULT_FILE)).unwrap();
+            // The results of `sim` and of `loadgen sweep` have other schemas.
+            if stored.get("measurements").is_none() {
+                continue;
+            }
+            let result = ResultFile::read(&folder).unwrap();
+            crate::report::full_page(&result, &folder).unwrap();
+            assert_eq!(
+                result.costs != Costs::default(),
+                folder.join("costs.json").exists()
+            );
+            for (goal, stored) in result.goals.iter().zip(stored["goals"].as_array().unwrap()) {
+                let name = match &*goal.of.load {
+                    "empty-join" => "frames",
+                    "restart-idle:written" => "mib",
+                    _ => stored["measure"].as_str().unwrap(),
+                };
+                assert_eq!(goal.measure.name(), name, "{}", goal.name);
+                assert_eq!(
+                    goal.value.map(|it| it.median),
+                    stored["value"]["median"].as_f64()
+                );
+            }
+        }
     }
 }

@@ -7,9 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::machine::{self, Machine};
+use harness::machine;
 use time::UtcDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::steps::Steps;
 use super::{RunOptions, kept, work_folder};
@@ -17,7 +16,7 @@ use crate::binaries::Binaries;
 use crate::measure::{Figures, Measure};
 use crate::process::is_installed;
 use crate::report;
-use crate::report::result::{ResultFile, Rounds, SCHEMA};
+use crate::report::result::{ResultFile, Rounds};
 use crate::scenario::{Cell, Goal};
 use crate::subjects::etcd::{self, Etcd};
 use crate::subjects::ring::{Ring, RingOptions};
@@ -46,28 +45,13 @@ pub(super) fn run(options: &RunOptions) -> Result<(ResultFile, PathBuf)> {
         binaries = binaries.with_build(build)?;
     }
     let (revision, parent) = (binaries.revision(), options.parent(&binaries));
-    let started = UtcDateTime::now().truncate_to_second();
+    let started = UtcDateTime::now();
     let work = work_folder(&binaries, &parent, "etcd-")?;
     let rounds = match measure(&binaries, work.path(), count, length) {
         Ok(rounds) => rounds,
         Err(error) => return Err(error.context(kept(work))),
     };
-    let result = ResultFile {
-        schema: SCHEMA,
-        name: NAME.to_owned(),
-        about: ABOUT.to_owned(),
-        command: options.command.clone(),
-        started: started.format(&Rfc3339)?,
-        revision,
-        build: options.build.clone(),
-        machine: Machine::here(),
-        measurements: rounds.measurements(),
-        goals: goals()?.iter().map(|it| rounds.judge(it)).collect(),
-        notes: Vec::new(),
-        subjects: rounds.subjects().to_vec(),
-        skipped: Vec::new(),
-        hops: Vec::new(),
-    };
+    let result = ResultFile::new((NAME, ABOUT, &goals()?), options, started, revision, rounds)?;
     let date = started.date().to_string();
     let folder = result.revision.new_folder(&parent, &date, NAME)?;
     report::write(&result, &folder, &folder)?;

@@ -14,11 +14,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::machine::Machine;
 use reporting::stats::Spread;
 use serde::Deserialize;
 use time::UtcDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use self::event::{Event, cell};
 use self::hosts::Hosts;
@@ -28,7 +26,7 @@ use super::{RunOptions, kept, work_folder};
 use crate::binaries::Binaries;
 use crate::measure::{Figures, Measure};
 use crate::report;
-use crate::report::result::{ResultFile, Rounds, SCHEMA};
+use crate::report::result::{ResultFile, Rounds};
 use crate::scenario::Goal;
 
 pub const NAME: &str = "failover";
@@ -50,29 +48,13 @@ pub(super) fn run(options: &RunOptions) -> Result<(ResultFile, PathBuf)> {
         binaries = binaries.with_build(build)?;
     }
     let (revision, parent) = (binaries.revision(), options.parent(&binaries));
-    let started = UtcDateTime::now().truncate_to_second();
+    let started = UtcDateTime::now();
     let work = work_folder(&binaries, &parent, "failover-")?;
     let (rounds, events) = match measure(&binaries, work.path(), count, hold) {
         Ok(measured) => measured,
         Err(error) => return Err(error.context(kept(work))),
     };
-    let mut result = ResultFile {
-        schema: SCHEMA,
-        name: NAME.to_owned(),
-        about: ABOUT.to_owned(),
-        command: options.command.clone(),
-        started: started.format(&Rfc3339)?,
-        revision,
-        build: options.build.clone(),
-        machine: Machine::here(),
-        measurements: rounds.measurements(),
-        goals: goals()?.iter().map(|goal| rounds.judge(goal)).collect(),
-        notes: rounds.notes().to_vec(),
-        subjects: rounds.subjects().to_vec(),
-        skipped: rounds.skipped(),
-        hops: Vec::new(),
-    };
-    name_frames(&mut result);
+    let result = ResultFile::new((NAME, ABOUT, &goals()?), options, started, revision, rounds)?;
     let date = started.date().to_string();
     let folder = result.revision.new_folder(&parent, &date, NAME)?;
     report::write(&result, &folder, &folder)?;
@@ -108,7 +90,7 @@ fn measure(
     let mut hosts = Hosts::start(binaries, &work.join(hosts::NAME))?;
     rounds.describe(&hosts.about()?);
     steps.next("a host joins the empty ring");
-    let frames = Figures::from([(FRAMES, hosts.frames_of_join()?)]);
+    let frames = Figures::from([(Measure::Frames, hosts.frames_of_join()?)]);
     rounds.add(&cell(hosts::NAME, "empty-join"), &frames);
     for round in 1..=count {
         steps.next(format!("round {round}: {}", hosts::NAME));
@@ -144,17 +126,6 @@ fn add_yardstick(rounds: &mut Rounds) {
         }
     }
 }
-
-/// Shows the count of frames as a goal alone, with its own unit.
-fn name_frames(result: &mut ResultFile) {
-    result.measurements.retain(|it| it.name != FRAMES);
-    for goal in result.goals.iter_mut().filter(|it| it.measure == FRAMES) {
-        goal.unit = "frames".to_owned();
-    }
-}
-
-/// [`Measure`] is released and gets no new variant. This one also counts what a new node causes.
-const FRAMES: Measure = Measure::MovedRecords;
 
 const ROUNDS: u32 = 3;
 

@@ -140,7 +140,7 @@ fn syncs_each_batch(ring: &Ring) -> bool {
     settings.all(|(key, value)| key != "fsync" || value == "always")
 }
 
-/// The sums of the counters. An older build may lack some of them.
+/// The sums of the counters that the nodes have.
 fn counts(pages: &str, syncs_each_batch: bool) -> Counts {
     let mut counts = BTreeMap::new();
     let durable_writes = syncs_each_batch.then_some((Cost::Syncs, "wal_batches"));

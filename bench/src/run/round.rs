@@ -20,7 +20,7 @@ use super::turn::{Findings, Given, Turns};
 use super::{volume_writes, wakes};
 use crate::binaries::Binaries;
 use crate::measure::{self, Figures, Measure};
-use crate::report::costs::{Cost, Costs, Counts, Threads};
+use crate::report::costs::{Cost, Counts, Threads};
 use crate::report::result::Rounds;
 use crate::scenario::{Cell, FRAMES, Load, LoadKind, Protocol, Scenario, Subject, WRITTEN};
 use crate::subjects::subject::{self, Running};
@@ -42,7 +42,6 @@ pub(super) struct Round<'a> {
     starts: u32,
     taken: u64,
     rounds: Rounds,
-    costs: Costs,
 }
 
 impl<'a> Round<'a> {
@@ -52,7 +51,7 @@ impl<'a> Round<'a> {
         binaries: &'a Binaries,
         work: &'a Path,
         files: &'a Path,
-    ) -> Result<(Rounds, Costs)> {
+    ) -> Result<Rounds> {
         let scenario = &plan.scenario;
         let mut round = Self {
             plan,
@@ -63,7 +62,6 @@ impl<'a> Round<'a> {
             starts: 0,
             taken: 0,
             rounds,
-            costs: Costs::default(),
         };
         let per_round = scenario
             .load
@@ -85,7 +83,7 @@ impl<'a> Round<'a> {
                 groups.push(group);
             }
         }
-        Ok((round.rounds, round.costs))
+        Ok(round.rounds)
     }
 
     /// Starts the subjects of a group, lets them take all their rounds, and stops them.
@@ -246,7 +244,8 @@ impl<'a> Round<'a> {
                         .add(&part, &Figures::from([(Measure::Rate, rate)]));
                 }
                 let threads = self.threads(subject, running, load)?;
-                self.costs
+                self.rounds
+                    .costs
                     .add(&cell(subject, load), threads, &metered.costs);
             }
             Some(Err(error)) => found.limits.push(format!("{error:#}")),
@@ -265,12 +264,12 @@ impl<'a> Round<'a> {
             && let Some(mib) = volume_writes::of_restart(&written)
         {
             costs.insert(Cost::RestartMib, mib);
-            let figures = Figures::from([(volume_writes::MIB, mib)]);
+            let figures = Figures::from([(Measure::Written, mib)]);
             self.rounds.add(&part(subject, load, WRITTEN), &figures);
         }
         if !costs.is_empty() {
             let threads = self.threads(subject, running, load)?;
-            self.costs.add(&cell(subject, load), threads, &costs);
+            self.rounds.costs.add(&cell(subject, load), threads, &costs);
         }
         Ok(found)
     }

@@ -8,19 +8,17 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use harness::machine::Machine;
 use harness::usage::Cpu;
 use time::UtcDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::binaries::Binaries;
 use crate::generator::{Language, Run};
 use crate::measure;
 use crate::report;
-use crate::report::result::{ResultFile, Rounds, SCHEMA};
+use crate::report::result::{ResultFile, Rounds};
 use crate::run::span::Span;
 use crate::run::steps::Steps;
-use crate::run::{kept, work_folder};
+use crate::run::{RunOptions, kept, work_folder};
 use crate::scenario::{Cell, Confirm, Distribution};
 use crate::subjects::ring::{Ring, RingOptions};
 
@@ -28,7 +26,7 @@ use crate::subjects::ring::{Ring, RingOptions};
 pub fn run(out: Option<&Path>, command: String) -> Result<PathBuf> {
     let binaries = Binaries::ready()?;
     let revision = binaries.revision();
-    let started = UtcDateTime::now().truncate_to_second();
+    let started = UtcDateTime::now();
     let parent = match out {
         Some(parent) => parent.to_owned(),
         None => binaries.results(),
@@ -41,22 +39,11 @@ pub fn run(out: Option<&Path>, command: String) -> Result<PathBuf> {
         Err(error) => return Err(error.context(kept(work))),
     };
     println!("\n{}", duration_line(start.elapsed()));
-    let mut result = ResultFile {
-        schema: SCHEMA,
-        name: "smoke".to_owned(),
-        about: "Five nodes, puts and gets through every one of them, hop counts.".to_owned(),
+    let options = RunOptions {
         command,
-        started: started.format(&Rfc3339)?,
-        revision,
-        build: None,
-        machine: Machine::here(),
-        measurements: rounds.measurements(),
-        goals: Vec::new(),
-        notes: Vec::new(),
-        subjects: rounds.subjects().to_vec(),
-        skipped: Vec::new(),
-        hops: Vec::new(),
+        ..RunOptions::default()
     };
+    let mut result = ResultFile::new(("smoke", ABOUT, &[]), &options, started, revision, rounds)?;
     report::histograms::keep(&mut result, |cell| vec![folder.join(&cell.load)], &folder)?;
     report::write(&result, &folder, &folder)?;
     Ok(folder)
@@ -175,6 +162,7 @@ fn run_of(ring: &Ring, load: Load) -> Run {
     }
 }
 
+const ABOUT: &str = "Five nodes, puts and gets through every one of them, hop counts.";
 const NODES: u16 = 5;
 const LOAD_LENGTH: Duration = Duration::from_secs(5);
 

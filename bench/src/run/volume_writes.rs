@@ -2,15 +2,9 @@
 
 use harness::volume;
 
-use crate::measure::Measure;
 use crate::report::costs::{Cost, Counts};
-use crate::report::result::Measurement;
-use crate::scenario::WRITTEN;
 use crate::subjects::subject::Running;
 use crate::subjects::volumes::Volumes;
-
-/// [`Measure`] is released and gets no new variant. This one has the unit, and goals call it `mib`.
-pub(super) const MIB: Measure = Measure::FloodMemory;
 
 /// The counts of each server's volume. It is empty for a subject on the local disk.
 pub(super) fn read(running: &Running) -> Vec<volume::Counts> {
@@ -35,12 +29,6 @@ pub(super) fn of_requests(written: &[volume::Counts], requests: f64) -> Counts {
 /// The MiB that the last node has written, which is the one that a turn restarts.
 pub(super) fn of_restart(written: &[volume::Counts]) -> Option<f64> {
     Some(written.last()?.bytes as f64 / f64::from(1 << 20))
-}
-
-/// Whether a figure exists only for goals. The table of costs shows it under its true name.
-pub(super) fn is_for_goals(measurement: &Measurement) -> bool {
-    let kind = measurement.cell.split_kind();
-    kind.is_some_and(|(_, kind)| kind == WRITTEN)
 }
 
 #[cfg(test)]
