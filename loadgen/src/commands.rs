@@ -1,16 +1,13 @@
 //! The command line, and the commands that build on a run.
 
-pub mod check;
-pub mod churn;
-pub mod cli;
-pub mod compare;
-pub mod find_max;
-mod fleet;
-pub mod merge;
-#[doc(hidden)]
-pub mod run;
-#[doc(hidden)]
-pub mod series;
-#[doc(hidden)]
-pub mod sweep;
+pub(crate) mod check;
+pub(crate) mod churn;
+pub(crate) mod cli;
+pub(crate) mod compare;
+pub(crate) mod find_max;
+pub(crate) mod fleet;
+pub(crate) mod merge;
+pub(crate) mod run;
+pub(crate) mod series;
+pub(crate) mod sweep;
 mod view;

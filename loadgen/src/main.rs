@@ -1,4 +1,13 @@
-//! The binary `loadgen`: command line, signals and exit codes.
+//! A load generator that measures latency and hop counts of a live ring. The report says when the
+//! generator itself limited the run.
+//!
+//! The generator knows the node only through `proto`: the DHT API codec, the TLS link and the ids.
+//! This file has the signals and the exit codes of the [`commands`]. Code that runs for each request
+//! is in `chordite-driver`.
+
+mod commands;
+#[cfg(test)]
+mod tests;
 
 use std::error::Error;
 use std::fs;
@@ -7,19 +16,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::{CommandFactory as _, Parser as _};
 use driver::console;
 use driver::console::say;
 use driver::run::{Outcome, RunError};
-use loadgen::commands::check::CheckArgs;
-use loadgen::commands::churn::{self, Stopped};
-use loadgen::commands::cli::{Command, CompareArgs};
-use loadgen::commands::compare;
-use loadgen::commands::find_max::find_on;
-use loadgen::commands::merge::merge_reviewed;
-use loadgen::commands::run::run;
-use loadgen::commands::series::Conclusion;
-use loadgen::commands::sweep::{SweepArgs, sweep};
 use reporting::curve::FIGURES_FILE;
 use reporting::folder::renew_page;
 use reporting::review::Review;
@@ -27,50 +27,20 @@ use reporting::verdict::Verdict;
 use reporting::{SUMMARY_FILE, Summary, table};
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::commands::cli::{Cli, Command, CompareArgs};
+use crate::commands::find_max::find;
+use crate::commands::fleet::Stopped;
+use crate::commands::merge::merge;
+use crate::commands::run::run;
+use crate::commands::series::Conclusion;
+use crate::commands::sweep::sweep;
+use crate::commands::{churn, compare};
+
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Measures the latency and the hop counts of a live Chordite ring.
-#[derive(Parser)]
-#[command(name = "loadgen", version)]
-struct Cli {
-    #[command(subcommand)]
-    command: AnyCommand,
-}
-
-/// [`Command`] is released, and gets no new variant.
-#[derive(Subcommand)]
-enum AnyCommand {
-    #[command(flatten)]
-    Released(Command),
-    /// Make one run for each rate, session or size of the ring, and draw latency and hops over that value
-    #[command(after_help = SWEEP)]
-    Sweep(SweepArgs),
-    /// Check whether a history is linearizable. Exits with 1 if not, and with 3 if that is undecided
-    Check(CheckArgs),
-}
-
-const SWEEP: &str = "\
-Exactly one of --rate, --session and --dev has a list:
-  loadgen sweep --dev 4 --session 8s,20s --duration 10s --out sweep
-
-Without a session, --ring needs no commands. With the usual ports and without --judge, each point is
-then a `loadgen run`, which needs no password and has no last check of the values. --shape only turns
---half-life into a session. The file of --history lies in the folder of each run.
-";
-
 fn main() -> ExitCode {
-    let command = match Cli::parse().command {
-        AnyCommand::Released(command) => command,
-        AnyCommand::Sweep(arguments) => {
-            return start(None, |interrupt, stopped| {
-                let conclusion = sweep(&arguments, command_line(), interrupt, stopped)?;
-                Ok(conclude(arguments.is_quiet(), &conclusion))
-            });
-        }
-        AnyCommand::Check(arguments) => return fail(EXIT_USAGE, &arguments.exec()),
-    };
-    match command {
+    match Cli::parse().command {
         Command::Run(mut arguments) => start(arguments.advice(), |interrupt, _| {
             let is_quiet = arguments.load.quiet;
             let show = |outcome, review| show(is_quiet, &outcome, &review);
@@ -78,16 +48,16 @@ fn main() -> ExitCode {
         }),
         Command::Churn(arguments) => start(None, |interrupt, stopped| {
             let show = |outcome, review| show(arguments.load.quiet, &outcome, &review);
-            churn::run_watched(&arguments, command_line(), interrupt, stopped, show)
+            churn::run(&arguments, command_line(), interrupt, stopped, show)
         }),
         Command::FindMax(mut arguments) => start(arguments.run.advice(), |interrupt, _| {
             let census = arguments.run.find_nodes()?;
             let plan = arguments.plan(command_line())?;
-            let (_, conclusion) = find_on(&plan, census, arguments.slo, interrupt)?;
+            let conclusion = find(&plan, census, arguments.slo, interrupt)?;
             Ok(conclude(false, &conclusion))
         }),
         Command::Compare(arguments) => compare(&arguments),
-        Command::Merge { out, runs } => match merge_reviewed(&out, &runs, command_line()) {
+        Command::Merge { out, runs } => match merge(&out, &runs, command_line()) {
             Ok((outcome, review)) => show(false, &outcome, &review),
             Err(error) => fail(EXIT_USAGE, &error.to_string()),
         },
@@ -95,6 +65,11 @@ fn main() -> ExitCode {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => fail(EXIT_USAGE, &error.to_string()),
         },
+        Command::Sweep(arguments) => start(None, |interrupt, stopped| {
+            let conclusion = sweep(&arguments, command_line(), interrupt, stopped)?;
+            Ok(conclude(arguments.is_quiet(), &conclusion))
+        }),
+        Command::Check(arguments) => fail(EXIT_USAGE, &arguments.exec()),
         Command::Completions { shell } => {
             clap_complete::generate(
                 shell,
@@ -171,7 +146,7 @@ fn start(
 
 fn show(is_quiet: bool, outcome: &Outcome, review: &Review) -> ExitCode {
     let summary = &outcome.summary;
-    let text = (!is_quiet).then(|| table::render_reviewed(summary, &outcome.latency, review));
+    let text = (!is_quiet).then(|| table::render(summary, &outcome.latency, review));
     let code = if summary.has_only_failed() {
         EXIT_NETWORK
     } else {

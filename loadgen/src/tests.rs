@@ -20,11 +20,13 @@ use std::time::Duration;
 
 use clap::Parser;
 use driver::plan::Plan;
-use driver::run::{Outcome, RunError, run};
+use driver::run::expiry::expire_keys;
+use driver::run::{Outcome, RunError, dataset};
 use latency::hlog;
 use proto::dht_api::{self, Parse, Request};
 use proto::key::Key;
-use reporting::{HGRM_FILE, HLOG_FILE, SUMMARY_FILE, Summary};
+use reporting::review::Review;
+use reporting::{HGRM_FILE, HLOG_FILE, SUMMARY_FILE, Summary, table};
 
 use crate::commands::cli::{Cli, Command};
 
@@ -97,6 +99,19 @@ fn honest(_number: u64, key: &Key, value: Option<&Vec<u8>>, out: &mut Vec<u8>) -
         None => dht_api::encode_failure(out, key),
     }
     true
+}
+
+/// Executes a plan, and gives the written keys their lifetime.
+fn run(plan: Plan, interrupt: &Arc<AtomicBool>) -> Result<Outcome, RunError> {
+    let (data, same) = (dataset(&plan), plan.clone());
+    let outcome = driver::run::run(plan, &data, interrupt, |_| {});
+    expire_keys(&same, &data);
+    outcome
+}
+
+/// The text that the terminal gets.
+fn screen(outcome: &Outcome) -> String {
+    table::render(&outcome.summary, &outcome.latency, &Review::default())
 }
 
 fn run_with_arguments(arguments: &str) -> Result<Outcome, RunError> {

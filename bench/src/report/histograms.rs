@@ -109,8 +109,7 @@ impl Sums {
     }
 
     fn write(&self, folder: &Path, cell: &Cell) -> Result<()> {
-        let write =
-            |end: &str, sum| fs::write(file(folder, cell, end), hgrm::render_latencies(sum, 1e3));
+        let write = |end: &str, sum| fs::write(file(folder, cell, end), hgrm::render(sum, 1e3));
         if let Some(all) = self.0.get(&None) {
             write("hgrm", all)?;
         }
@@ -250,7 +249,9 @@ pub(super) mod tests {
             };
             fs::create_dir(turn).unwrap();
             fs::write(turn.join(HLOG_FILE), log.finish().unwrap()).unwrap();
-            summary.write(&turn.join(SUMMARY_FILE)).unwrap();
+            summary
+                .write(&turn.join(SUMMARY_FILE), &Default::default())
+                .unwrap();
         }
         result.measurements = rounds.measurements();
         keep(&mut result, |_| turns.to_vec(), folder).unwrap();
@@ -289,7 +290,9 @@ pub(super) mod tests {
         (summary.counts.intended, summary.counts.completed) = (200, 200 - unanswered);
         fs::create_dir_all(turn).unwrap();
         fs::write(turn.join(HLOG_FILE), log.finish().unwrap()).unwrap();
-        summary.write(&turn.join(SUMMARY_FILE)).unwrap();
+        summary
+            .write(&turn.join(SUMMARY_FILE), &Default::default())
+            .unwrap();
     }
 
     /// Lookups on two rings. In the second round under churn a tenth of them fail, so only the

@@ -145,8 +145,8 @@ fn first_round(page: &mut Document, result: &ResultFile, turns: &Path) -> Result
         }
         page.element("h2", &format!("{} at {}, round 1", cell.subject, cell.load));
         let log = input::stored(&turn.join(HLOG_FILE)).unwrap_or_default();
-        for plot in html::second_plots_with_log(&summary, &log)? {
-            page.drawing(&html::drawing(&plot)?);
+        for plot in html::second_plots(&summary, &log)? {
+            page.drawing(&plot.svg()?);
         }
     }
     Ok(())

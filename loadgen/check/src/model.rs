@@ -34,7 +34,7 @@ impl<'a> Step<'a> {
             // No call has so long an answer, so no order explains it.
             Outcome::Garbled(_) => Some(&[None; KEYS + 1][..]),
             Outcome::Refused(_) => return None,
-            _ => None,
+            Outcome::Unknown(_) => None,
         };
         let start = None;
         (answer.is_some() || entry.call.is_write()).then_some(Self {

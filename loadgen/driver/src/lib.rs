@@ -3,11 +3,6 @@
 //! A [`plan`] describes a run. [`run`] starts its threads, each with an event loop and connections.
 //! A thread draws requests from the [`workload`], speaks one [`protocol`], checks every answer, and
 //! hands over its figures once a second. During churn, the clients of a [`recording`] work beside it.
-//!
-//! This crate is optimised, and the commands above it are not. A generic or `async` function is
-//! compiled in the crate that calls it, so work for each request must start in a plain function here.
-
-#![doc(hidden)]
 
 pub mod console;
 pub mod plan;

@@ -1,9 +1,7 @@
 //! A run as requested on the command line, already validated.
 
-#[doc(hidden)]
 pub mod credentials;
 pub(crate) mod homes;
-#[doc(hidden)]
 pub mod owners;
 mod shares;
 
@@ -31,12 +29,10 @@ pub struct Plan {
     pub protocol: Protocol,
     /// With TLS: the file with the authorities that sign the certificates of the targets.
     pub tls_ca: Option<PathBuf>,
-    #[doc(hidden)]
     pub credentials: Option<Credentials>,
     /// The servers that may get a password without TLS.
     pub in_clear: InClear,
     /// The admin port of a node, which tells the routing and the mode of the ring.
-    #[doc(hidden)]
     pub admin: Option<SocketAddr>,
     /// Connections are spread over the targets round-robin.
     pub targets: Vec<Target>,
@@ -62,16 +58,13 @@ pub struct Plan {
     pub requests: Option<u64>,
     pub data: Data,
     /// The start of all keys, which are then text.
-    #[doc(hidden)]
     pub key_prefix: Option<KeyPrefix>,
     pub mix: Mix,
     /// Whether the keys are counters and every request is an INCR; RESP only.
-    #[doc(hidden)]
     pub is_incr: bool,
     /// Whether every key is written before the run.
     pub preload: bool,
     /// Whether the written keys stay after the run. Otherwise they get a lifetime.
-    #[doc(hidden)]
     pub keeps_keys: bool,
     /// How writes over the DHT API are confirmed, since a PUT has no answer.
     pub confirm: Confirm,
@@ -88,13 +81,10 @@ pub struct Plan {
     pub out: Option<PathBuf>,
     /// The view of a ring whose nodes may come and go. With it, new nodes get load, the answers to lookups
     /// are judged, and reads and lookups that fail are repeated.
-    #[doc(hidden)]
     pub owners: Option<Arc<Owners>>,
     /// Whether the run itself ends nodes, brings them back, and then checks all values.
-    #[doc(hidden)]
     pub has_churn: bool,
     /// Whether any error fails the run.
-    #[doc(hidden)]
     pub is_strict: bool,
     /// Hides the progress.
     pub quiet: bool,
@@ -131,7 +121,6 @@ pub enum Protocol {
 
 impl Target {
     /// A target from its name, `HOST:PORT`. The error is one sentence for the operator.
-    #[doc(hidden)]
     pub fn parse(name: &str, is_native: bool) -> Result<Self, String> {
         let node = NodeName::parse(name).map_err(|error| error.to_string())?;
         let addresses = (node.host(), node.port()).to_socket_addrs();
@@ -206,7 +195,6 @@ impl Confirm {
 
 impl Plan {
     /// A closed loop on one connection, without targets and without an end.
-    #[doc(hidden)]
     #[must_use]
     pub const fn new(protocol: Protocol, data: Data, mix: Mix) -> Self {
         Self {
@@ -274,7 +262,6 @@ impl Plan {
 
     /// The targets of the connections of thread `thread`, by their numbers. A thread has successive
     /// connections, so that it reaches as many targets as possible.
-    #[doc(hidden)]
     pub fn connections_of(&self, thread: u32) -> impl Iterator<Item = usize> {
         let before = |thread: u32| {
             let shared = u64::from(self.connections) * u64::from(thread);

@@ -37,7 +37,7 @@ use hdrhistogram::Histogram;
 use latency::hlog::HistogramLog;
 use latency::{Latencies, hlog};
 use reporting::folder::write_page;
-use reporting::review::{Notes, Review};
+use reporting::review::Review;
 use reporting::verdict::{FOREIGN_VALUES, STRICT};
 use reporting::{HGRM_FILE, HLOG_FILE, HTML_FILE, RingMode, SUMMARY_FILE, Summary, hgrm};
 use thiserror::Error;
@@ -93,15 +93,6 @@ pub enum RunError {
     Output { path: PathBuf, error: io::Error },
 }
 
-/// Executes `plan`. If `interrupt` becomes true, the run ends early with the figures measured so
-/// far. Afterwards the written keys get a lifetime, unless the command line keeps them.
-pub fn run(plan: Plan, interrupt: &Arc<AtomicBool>) -> Result<Outcome, RunError> {
-    let (data, same) = (dataset(&plan), plan.clone());
-    let outcome = run_on(plan, &data, interrupt, |_| {});
-    expiry::expire_keys(&same, &data);
-    outcome
-}
-
 /// The data of a run.
 pub fn dataset(plan: &Plan) -> Arc<Dataset> {
     let mut data = match plan.is_incr {
@@ -114,9 +105,9 @@ pub fn dataset(plan: &Plan) -> Arc<Dataset> {
     Arc::new(data)
 }
 
-/// Like [`run`], on data that the caller keeps. `begin` gets the time at which the measured part
-/// begins.
-pub fn run_on(
+/// Executes `plan`. If `interrupt` becomes true, the run ends early with the figures measured so
+/// far. `begin` gets the time at which the measured part begins.
+pub fn run(
     plan: Plan,
     data: &Arc<Dataset>,
     interrupt: &Arc<AtomicBool>,
@@ -194,7 +185,7 @@ pub fn run_on(
     summary.set_metric(STRICT, "flag", plan.is_strict.into());
     summary.set_metric(FOREIGN_VALUES, "values", data.foreign_values());
     summary.count_absences(excused, excused > 0 && mode::deny_eviction(plan, &*setup));
-    outcome.write(out)?;
+    out.map(|dir| outcome.write(dir)).transpose()?;
     Ok(outcome)
 }
 
@@ -278,22 +269,12 @@ fn conclude(
 }
 
 impl Outcome {
-    #[doc(hidden)]
     pub fn latencies(&self) -> Latencies {
         Latencies::split(&self.latency, self.summary.figures().unanswered)
     }
 
     /// Writes the summary, the percentiles and the page for browsers, beside the finished log.
-    #[doc(hidden)]
-    pub fn write(&self, out: Option<&Path>) -> Result<(), RunError> {
-        out.map_or(Ok(()), |dir| {
-            self.write_reviewed(dir, Notes::default()).map(drop)
-        })
-    }
-
-    /// Writes these files for a run with a view of its ring.
-    #[doc(hidden)]
-    pub fn write_reviewed(&self, dir: &Path, notes: Notes) -> Result<Review, RunError> {
+    pub fn write(&self, dir: &Path) -> Result<Review, RunError> {
         let out = Some(dir);
         let latencies = self.latencies();
         if latencies.unanswered() > 0 {
@@ -303,12 +284,10 @@ impl Outcome {
         }
         // A run gets its other files even if its log cannot be read.
         let log = input::stored(&dir.join(HLOG_FILE)).unwrap_or_default();
-        let review = Review::new(&self.summary, &log, notes);
-        let written = self
-            .summary
-            .write_reviewed(&dir.join(SUMMARY_FILE), &review);
+        let review = Review::new(&self.summary, &log);
+        let written = self.summary.write(&dir.join(SUMMARY_FILE), &review);
         written.map_err(|error| output(out, SUMMARY_FILE, error))?;
-        let text = hgrm::render_latencies(&latencies, HGRM_UNIT_NS);
+        let text = hgrm::render(&latencies, HGRM_UNIT_NS);
         let written = fs::write(dir.join(HGRM_FILE), text);
         written.map_err(|error| output(out, HGRM_FILE, error))?;
         let written = write_page(dir, &self.summary, &self.latency, &log, &review);

@@ -7,8 +7,6 @@
 //! `loadgen churn` and the simulator write histories, and `chordite-check` searches for an order of
 //! their calls. The [`judge`] needs no search, but knows only counters and locks.
 
-#![doc(hidden)]
-
 pub mod judge;
 
 use std::fmt;
@@ -18,7 +16,6 @@ use serde::{Deserialize, Serialize};
 /// One call.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Entry {
     pub object: String,
     /// The node that the client has asked.
@@ -29,7 +26,6 @@ pub struct Entry {
     pub call: Call,
     pub outcome: Outcome,
     /// Without it, the call counts as the only one of its connection.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<Order>,
 }
@@ -37,7 +33,6 @@ pub struct Entry {
 /// The place of a call on its connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct Order {
     pub connection: u64,
     /// A call that was sent later has a higher number.
@@ -53,7 +48,6 @@ pub const KEYS: usize = 3;
 /// A command, or a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-#[non_exhaustive]
 pub enum Call {
     /// Answers with the first key.
     Get,
@@ -79,10 +73,8 @@ pub enum Call {
         read: State,
     },
     /// Answers with 1 if the first key has a value, and otherwise with 0.
-    #[doc(hidden)]
     Exists,
     /// Replaces the value `old` of the first key. Answers like [`Call::SetIfAbsent`].
-    #[doc(hidden)]
     SetIfEqual {
         old: i64,
         new: i64,
@@ -92,7 +84,6 @@ pub enum Call {
 /// The end of a call.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Outcome {
     Answer(Vec<Option<i64>>),
     /// The ring has promised with this error that nothing was changed.

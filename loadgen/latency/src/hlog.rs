@@ -81,7 +81,6 @@ impl<W: Write> HistogramLog<W> {
     }
 
     /// Appends the line of all these requests, and that of those without an answer.
-    #[doc(hidden)]
     pub fn append_latencies(
         &mut self,
         tag: Option<&str>,
@@ -128,7 +127,6 @@ pub fn read(log: &[u8]) -> impl Iterator<Item = io::Result<Logged>> {
 }
 
 /// The requests of one tag in one interval of a log.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Entry {
     /// `None` for all requests.
@@ -139,7 +137,6 @@ pub struct Entry {
 }
 
 /// Like [`read`], but joins each line with the one that has its requests without an answer.
-#[doc(hidden)]
 pub fn entries(log: &[u8]) -> impl Iterator<Item = io::Result<Entry>> {
     let mut lines = read(log).peekable();
     std::iter::from_fn(move || {
@@ -158,7 +155,6 @@ pub fn entries(log: &[u8]) -> impl Iterator<Item = io::Result<Entry>> {
 }
 
 /// The sum of all intervals of a log, by tag.
-#[doc(hidden)]
 pub fn sums(log: &[u8]) -> io::Result<BTreeMap<Option<String>, Latencies>> {
     let mut sums = BTreeMap::<_, Latencies>::new();
     for entry in entries(log) {
@@ -170,7 +166,6 @@ pub fn sums(log: &[u8]) -> io::Result<BTreeMap<Option<String>, Latencies>> {
 
 /// Ranks the requests without an answer above the answers of all intervals, not only of their own.
 /// A tool that adds up the lines of one tag then gets the percentiles of the report.
-#[doc(hidden)]
 pub fn rank(log: &[u8]) -> io::Result<Vec<u8>> {
     let sums = sums(log)?;
     let lines = log.split_inclusive(|byte| *byte == b'\n');

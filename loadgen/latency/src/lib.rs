@@ -8,8 +8,6 @@
 //! The generator records each request in [`Latencies`], and writes each second to a [`hlog`] while
 //! it measures. So this crate is optimised, unlike the reports that build on it.
 
-#![doc(hidden)]
-
 pub mod hlog;
 
 use hdrhistogram::Histogram;

@@ -45,7 +45,6 @@ pub fn path(summary: &Summary, churn: &Churn) -> Option<f64> {
 
 /// Whether the simulator can repeat this way of finding owners. A node corrects its cache when an
 /// owner refuses a request or goes down. The simulated routers do not, and so count too many hops.
-#[doc(hidden)]
 pub fn can_simulate(hops: &Hops, churn: &Churn) -> bool {
     let has_caches = churn.ring.as_ref().is_some_and(|it| !it.without_shortcuts);
     !has_caches || matches!(&*hops.way, "recursive" | "iterative")

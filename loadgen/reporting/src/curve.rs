@@ -135,7 +135,7 @@ impl Curve {
                 Variable::Session => seen.map_or(0.0, |it| it.ends_per_minute),
                 Variable::Nodes => summary.targets.len() as f64,
             },
-            nodes_at_start: review.notes.nodes_at_start,
+            nodes_at_start: summary.nodes_at_start,
             seen,
             answered_per_s: summary.achieved_per_s(),
             measured: if lookups > 0 { "lookups" } else { "requests" },
@@ -148,7 +148,7 @@ impl Curve {
             reference: Reference::of(summary),
             paper_failures: chord_paper::failures_over_churn(summary),
             ring_mode: RingMode::line(summary),
-            subject: html::subject(summary, review),
+            subject: html::subject(summary),
         }
     }
 

@@ -9,10 +9,9 @@ use latency::hlog;
 use latency::hlog::Logged;
 use thiserror::Error;
 
-use crate::review::{Notes, Review};
+use crate::review::Review;
 use crate::{HLOG_FILE, HTML_FILE, SUMMARY_FILE, Summary, html};
 
-#[doc(hidden)]
 pub struct Folder {
     pub path: PathBuf,
     pub summary: Summary,
@@ -27,14 +26,13 @@ pub fn renew_page(path: &Path) -> Result<(), FolderError> {
     let folder = Folder::open(path)?;
     let sums = hlog::sums(&folder.log).map_err(|error| folder.damaged(error))?;
     let latency = sums.get(&None).cloned().unwrap_or_default().ranked();
-    let review = Review::new(&folder.summary, &folder.log, folder.notes()?);
-    let page = html::render_with_log(&folder.summary, &latency, &folder.log, &review);
+    let review = Review::new(&folder.summary, &folder.log);
+    let page = html::render(&folder.summary, &latency, &folder.log, &review);
     let written = save_page(path, page);
     written.map_err(|error| FolderError::of(path, HTML_FILE, error))
 }
 
 /// Writes the page of a run that has just ended. It gets a page even if its log cannot be read.
-#[doc(hidden)]
 pub fn write_page(
     dir: &Path,
     summary: &Summary,
@@ -42,7 +40,7 @@ pub fn write_page(
     log: &[u8],
     review: &Review,
 ) -> io::Result<()> {
-    let render = |log| html::render_with_log(summary, latency, log, review);
+    let render = |log| html::render(summary, latency, log, review);
     save_page(dir, render(log).or_else(|_| render(&[])))
 }
 
@@ -90,12 +88,6 @@ impl Folder {
             "no kind of request has a histogram. Either there were no answers, or an earlier \
              version wrote the file. Repeat the run",
         ))
-    }
-
-    pub fn notes(&self) -> Result<Notes, FolderError> {
-        let notes = input::stored(&self.path.join(SUMMARY_FILE))
-            .and_then(|it| Ok(serde_json::from_slice(&it)?));
-        notes.map_err(|error| FolderError::of(&self.path, SUMMARY_FILE, error))
     }
 
     /// The error of a log with a wrong histogram.

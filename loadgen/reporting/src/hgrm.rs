@@ -7,9 +7,11 @@ use hdrhistogram::Histogram;
 use latency::Latencies;
 
 /// Every value is divided by `unit`: 1,000 prints nanoseconds as microseconds. The distribution has
-/// five steps for each halving of the distance to 100 %.
+/// five steps for each halving of the distance to 100 %. A last comment says which values are only
+/// lower bounds.
 #[must_use]
-pub fn render(histogram: &Histogram<u64>, unit: f64) -> String {
+pub fn render(latencies: &Latencies, unit: f64) -> String {
+    let histogram = latencies.ranked();
     let mut text = String::from("       Value     Percentile TotalCount 1/(1-Percentile)\n\n");
     let mut total = 0;
     for step in histogram.iter_quantiles(TICKS_PER_HALF_DISTANCE) {
@@ -18,15 +20,7 @@ pub fn render(histogram: &Histogram<u64>, unit: f64) -> String {
         let value = step.value_iterated_to() as f64 / unit;
         line(&mut text, value, quantile, total);
     }
-    footer(&mut text, histogram, unit);
-    text
-}
-
-/// Like [`render`]. A last comment says which values are only lower bounds.
-#[doc(hidden)]
-#[must_use]
-pub fn render_latencies(latencies: &Latencies, unit: f64) -> String {
-    let text = render(&latencies.ranked(), unit);
+    footer(&mut text, &histogram, unit);
     let answers = latencies.answers().len();
     match latencies.unanswered() {
         0 => text,
@@ -97,12 +91,12 @@ mod tests {
             "#[Max     =        4.001, Total count    =            4]\n",
             "#[Buckets =           20, SubBuckets     =         2048]\n",
         );
-        assert_eq!(render(&histogram, 1_000.0), want);
+        assert_eq!(render(&Latencies::split(&histogram, 0), 1_000.0), want);
     }
 
     #[test]
     fn an_empty_histogram_has_a_header_and_a_footer() {
-        let text = render(&Histogram::new(3).unwrap(), 1_000.0);
+        let text = render(&Latencies::default(), 1_000.0);
         assert!(text.contains("Total count    =            0]"));
     }
 }

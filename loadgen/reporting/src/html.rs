@@ -13,20 +13,15 @@ use anyhow::Result;
 use hdrhistogram::Histogram;
 use latency::Latencies;
 
-pub use self::document::{Document, percentile_rows};
+pub use self::document::{Document, figure_rows};
 pub(crate) use self::hops::caption as hops_caption;
+pub use self::hops::{Reference, hop_picture};
 use self::opening::Opening;
-pub use self::percentiles::{percentile_curve, percentile_plot};
-#[doc(hidden)]
-pub use self::{
-    document::figure_rows,
-    hops::{Reference, hop_picture},
-    opening::Picture,
-    percentiles::percentile_series,
-    timeline::{Tagged, Timeline},
-};
+pub use self::opening::Picture;
+use self::percentiles::{percentile_plot, percentile_series};
+pub use self::timeline::{Tagged, Timeline};
 use crate::outcomes::Outcomes;
-pub use crate::plot::text::escape;
+use crate::plot::text::escape;
 use crate::plot::{Plot, Series};
 use crate::review::Review;
 use crate::seen::{Seen, counted};
@@ -34,16 +29,8 @@ use crate::verdict::Verdict;
 use crate::{Churn, Percentiles, Summary, command_line, overview, table};
 
 /// Renders the figures and plots of a run. `latency` is the histogram behind the summary, in
-/// nanoseconds. Without the histogram log, the page cannot show lookups on their own.
-///
-/// # Errors
-/// If a plot cannot be drawn.
-pub fn render(summary: &Summary, latency: &Histogram<u64>) -> Result<String> {
-    render_with_log(summary, latency, &[], &Review::default())
-}
-
-/// Like [`render`], with the bytes of the run's histogram log.
-pub(super) fn render_with_log(
+/// nanoseconds. Without the histogram `log`, the page cannot show lookups on their own.
+pub(crate) fn render(
     summary: &Summary,
     latency: &Histogram<u64>,
     log: &[u8],
@@ -56,7 +43,7 @@ pub(super) fn render_with_log(
         true => Opening::of(summary, review, "Lookups", &lookups, &total),
         false => Opening::of(summary, review, "Requests", &all, &total),
     };
-    let mut page = Document::new(&title(summary, review));
+    let mut page = Document::new(&title(summary));
     let (verdict, outcomes) = (Verdict::of(summary), Outcomes::of(summary));
     page.verdict(
         verdict.is_clean(&outcomes),
@@ -66,7 +53,7 @@ pub(super) fn render_with_log(
     if let Some(seen) = Seen::of(summary) {
         page.element("p", &format!("This is {seen}."));
     }
-    for reason in overview::cautions(summary, review)
+    for reason in overview::cautions(summary)
         .iter()
         .chain(&summary.bottleneck.reasons)
     {
@@ -101,27 +88,23 @@ pub(super) fn render_with_log(
     }
     distributions(&mut page, summary, review, &total)?;
     page.element("h2", "Figures");
-    page.element("pre", &table::render_reviewed(summary, latency, review));
+    page.element("pre", &table::render(summary, latency, review));
     Ok(page.finish())
 }
 
-fn title(summary: &Summary, review: &Review) -> String {
+fn title(summary: &Summary) -> String {
     let is_churn = summary.churn.as_ref().is_some_and(Churn::is_planned);
     format!(
         "{} on {}",
         if is_churn { "Churn" } else { "Load" },
-        subject(summary, review)
+        subject(summary)
     )
 }
 
 /// Names the ring, or the targets if the run knows no ring.
-pub(crate) fn subject(summary: &Summary, review: &Review) -> String {
+pub(crate) fn subject(summary: &Summary) -> String {
     let settings = summary.churn.as_ref().and_then(|it| it.ring.as_ref());
-    let name = review
-        .notes
-        .ring_name
-        .as_ref()
-        .or(settings.map(|it| &it.name));
+    let name = summary.ring_name.as_ref().or(settings.map(|it| &it.name));
     match name.zip(summary.targets.first()) {
         Some((name, first)) => {
             let nodes = counted(summary.targets.len(), "node");
@@ -165,40 +148,11 @@ fn distributions(
     Ok(())
 }
 
-/// A page with `drawings`, which are SVG, above a text with all figures. `command` has made the
-/// result.
-#[must_use]
-pub fn page(title: &str, command: &str, drawings: &[String], text: &str) -> String {
-    let mut page = Document::new(title);
-    page.element("code", command);
-    for drawing in drawings {
-        page.drawing(drawing);
-    }
-    page.element("h2", "Figures");
-    page.element("pre", text);
-    page.finish()
-}
-
-/// Draws a plot as SVG. Its points show their figures under the pointer.
-///
-/// # Errors
-/// If the plot cannot be drawn.
-pub fn drawing(plot: &Plot) -> Result<String> {
-    plot.svg()
-}
-
-/// The plots of each second of a run. The first one shows the latency.
-#[must_use]
-pub fn second_plots(summary: &Summary) -> Vec<Plot> {
-    seconds::plots(summary, &Timeline::of_summary(summary))
-}
-
-/// Like [`second_plots`], with the latency from the bytes of the run's histogram log.
+/// The plots of each second of a run, with the latency from its histogram `log`.
 ///
 /// # Errors
 /// If the log is damaged.
-#[doc(hidden)]
-pub fn second_plots_with_log(summary: &Summary, log: &[u8]) -> Result<Vec<Plot>> {
+pub fn second_plots(summary: &Summary, log: &[u8]) -> Result<Vec<Plot>> {
     let [all] = Tagged::read(summary, log, [None])?;
     Ok(seconds::plots(summary, &all.timeline))
 }
@@ -221,14 +175,6 @@ fn phases(summary: &Summary) -> Option<Plot> {
             .with(line("from due to sent", &summary.send_lag))
             .with(line("from sent to answered", &summary.service))
     })
-}
-
-/// The plots of each second of a run, and that of its hops.
-#[must_use]
-pub fn seconds_and_hops(summary: &Summary) -> Vec<Plot> {
-    let mut plots = second_plots(summary);
-    plots.extend(opening::hops(summary).map(|it| it.plot));
-    plots
 }
 
 const ONLY_ANSWERS: &str = "Caution: an earlier version measured this run, and its times leave out \

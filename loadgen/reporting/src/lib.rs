@@ -10,19 +10,16 @@
 //!
 //! The file has more objects, which are computed from the [`Summary`]: `outcomes` accounts for
 //! each request that was due, `lower_bounds` names the latencies that are only lower bounds, and
-//! `verdict` has the findings. A run with a view of its ring has the ring as it was [`seen`], and the `split`, the
-//! `ring_name` and the `deviations` of its [`review`].
-//! The percentiles of a report without the metric `unanswered` cover only the timely answers.
-
-#![doc(hidden)]
+//! `verdict` has the findings. A run with a view of its ring has the ring as it was [`seen`], and the `split`
+//! of its [`review`].
+//!
+//! A stored report may lack the fields that have a default. If it lacks the metric `unanswered`, its percentiles
+//! cover only the timely answers.
 
 pub mod bottleneck;
 pub mod chord_paper;
-#[doc(hidden)]
 pub mod closing;
-#[doc(hidden)]
 pub mod conditions;
-#[doc(hidden)]
 pub mod curve;
 pub mod folder;
 pub mod hgrm;
@@ -30,20 +27,14 @@ pub mod html;
 mod judged;
 pub mod markdown;
 mod mode;
-#[doc(hidden)]
 pub mod outcomes;
-#[doc(hidden)]
 pub mod overview;
 pub mod plot;
-#[doc(hidden)]
 pub mod quantity;
-#[doc(hidden)]
 pub mod review;
-#[doc(hidden)]
 pub mod seen;
 pub mod stats;
 pub mod table;
-#[doc(hidden)]
 pub mod verdict;
 
 use std::collections::BTreeMap;
@@ -122,7 +113,7 @@ pub struct Summary {
     pub generator: Generator,
     /// Whether the generator limited the run.
     pub bottleneck: Bottleneck,
-    /// `io_uring` or `epoll`; both if the threads differ. Empty in reports of earlier builds.
+    /// `io_uring` or `epoll`; both if the threads differ.
     #[serde(default)]
     pub io_driver: String,
     /// Why the run as a whole failed.
@@ -131,6 +122,15 @@ pub struct Summary {
     /// Without those of nodes that the run has seen to be away.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outages: Vec<Outage>,
+    /// This field and the next two need a view of the ring.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ring_name: Option<String>,
+    /// The number of nodes that were up when the run began.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nodes_at_start: Option<u32>,
+    /// The ways in which the nodes have not done what was planned.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deviations: Vec<String>,
 }
 
 /// A time during which a target could not be reached.
@@ -184,8 +184,7 @@ pub struct Workload {
     pub put_ratio: f64,
     /// Share of lookups among all requests, 0 to 1.
     pub lookup_ratio: f64,
-    /// How writes over the DHT API were confirmed: `each` or `turn`. Reports of earlier builds lack
-    /// this field.
+    /// How writes over the DHT API were confirmed: `each` or `turn`.
     #[serde(default)]
     pub confirm: String,
     /// Whether every key was written before the run.
@@ -218,8 +217,7 @@ pub struct Counts {
     pub completed: u64,
     /// Values read that match what was written.
     pub verified: u64,
-    /// Writes that were confirmed by a read. Reports of earlier builds lack this field and the next
-    /// one.
+    /// Writes that were confirmed by a read.
     #[serde(default)]
     pub confirmed: u64,
     /// Those of `confirmed` whose read found the value of another write: that write came later, or
@@ -325,8 +323,7 @@ pub struct IntervalStats {
     pub p50_us: f64,
     pub p99_us: f64,
     pub max_us: f64,
-    /// Only the kinds of error that occurred, without examples. Reports of earlier builds lack this
-    /// field and the next ones.
+    /// Only the kinds of error that occurred, without examples.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub error_kinds: Vec<ErrorCount>,
     /// Answers that told how many nodes were contacted.
@@ -361,7 +358,7 @@ pub struct IntervalStats {
 /// The nodes that came and went during a run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Churn {
-    /// When nodes were to end, and for how long, or `none`. Reports of earlier builds lack it.
+    /// When nodes were to end, and for how long, or `none`.
     #[serde(default)]
     pub course: String,
     pub events: Vec<ChurnEvent>,
@@ -512,20 +509,17 @@ impl Hops {
         format!("{way}-rpcs-{rpcs}")
     }
 
-    #[doc(hidden)]
     pub fn parse_tag(tag: &str) -> Option<(&str, u64)> {
         let (way, rpcs) = tag.split_once("-rpcs-")?;
         Some((way, rpcs.parse().ok()?))
     }
 
     /// The tag for the waits of the lookups without an answer.
-    #[doc(hidden)]
     #[must_use]
     pub fn waits_tag(way: &str) -> String {
         format!("{way}-waits")
     }
 
-    #[doc(hidden)]
     pub fn parse_waits_tag(tag: &str) -> Option<&str> {
         tag.strip_suffix("-waits")
     }
@@ -588,7 +582,6 @@ impl Summary {
             .map(|m| m.value)
     }
 
-    #[doc(hidden)]
     pub fn set_metric(&mut self, name: &str, unit: &str, count: u64) {
         match self.metrics.iter_mut().find(|it| it.name == name) {
             Some(metric) => metric.value = count as f64,
@@ -597,7 +590,6 @@ impl Summary {
     }
 
     /// The answers a second that have arrived within the measured part.
-    #[doc(hidden)]
     #[must_use]
     pub fn achieved_per_s(&self) -> f64 {
         self.metric("throughput")
@@ -666,12 +658,7 @@ impl Summary {
         Ok(summary)
     }
 
-    pub fn write(&self, path: &Path) -> io::Result<()> {
-        self.write_reviewed(path, &Review::default())
-    }
-
-    #[doc(hidden)]
-    pub fn write_reviewed(&self, path: &Path, review: &Review) -> io::Result<()> {
+    pub fn write(&self, path: &Path, review: &Review) -> io::Result<()> {
         #[derive(Serialize)]
         struct File<'a> {
             #[serde(flatten)]
@@ -701,12 +688,8 @@ impl Summary {
         text.push(b'\n');
         fs::write(path, text)
     }
-}
 
-/// The percentiles of a report by an earlier build have only answers.
-impl Summary {
     /// The latency of all requests.
-    #[doc(hidden)]
     #[must_use]
     pub fn figures(&self) -> Figures {
         Figures {
@@ -716,7 +699,6 @@ impl Summary {
     }
 
     /// The latency of one kind of request.
-    #[doc(hidden)]
     #[must_use]
     pub fn figures_of(&self, operation: &OperationStats) -> Figures {
         let unanswered = self.metric(&format!("{UNANSWERED}_{}", operation.kind));
@@ -728,7 +710,6 @@ impl Summary {
 }
 
 impl Counts {
-    #[doc(hidden)]
     pub fn add(&mut self, other: &Self) {
         self.intended += other.intended;
         self.sent += other.sent;
@@ -763,7 +744,6 @@ impl Metric {
 }
 
 /// The words of a command as a line that a shell reads as these words again.
-#[doc(hidden)]
 #[must_use]
 pub fn command_line(words: &[String]) -> String {
     let quoter = shlex::Quoter::new().allow_nul(true);
@@ -772,7 +752,6 @@ pub fn command_line(words: &[String]) -> String {
 }
 
 /// The metric with the number of planned events that did not happen.
-#[doc(hidden)]
 pub const DROPPED_EVENTS: &str = "dropped_events";
 
 #[cfg(test)]
@@ -788,13 +767,13 @@ mod tests {
             ..Summary::default()
         };
         summary.metrics.push(Metric::new("throughput", "1/s", 5.0));
-        summary.write(&path).unwrap();
+        summary.write(&path, &Review::default()).unwrap();
         assert_eq!(
             Summary::read(&path).unwrap().metric("throughput"),
             Some(5.0)
         );
         summary.schema = SCHEMA + 1;
-        summary.write(&path).unwrap();
+        summary.write(&path, &Review::default()).unwrap();
         assert!(Summary::read(&path).is_err());
     }
 }

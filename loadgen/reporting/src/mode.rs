@@ -8,7 +8,6 @@ use super::{Metric, Summary};
 
 /// The settings `routing`, `proximity`, `minority` and `reads` of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct RingMode {
     pub is_kademlia: bool,
@@ -16,7 +15,6 @@ pub struct RingMode {
     pub refuses_minority: bool,
     /// Whether a majority confirms reads, one by one or through leases.
     pub confirms_reads: bool,
-    #[doc(hidden)]
     pub has_leases: bool,
 }
 
@@ -33,15 +31,12 @@ impl RingMode {
         Some(match (Self::of(summary), &*summary.protocol) {
             (Some(mode), _) => format!("ring: {mode}"),
             (None, "echo" | "memcached") => return None,
-            (None, "dht") => format!(
-                "{UNKNOWN}: the DHT API never does, but --admin asks a node of this version"
-            ),
+            (None, "dht") => format!("{UNKNOWN}: the DHT API never does, but --admin asks a node"),
             (None, _) => UNKNOWN.to_owned(),
         })
     }
 
     /// The mode in the Hello of a node.
-    #[doc(hidden)]
     pub const fn from_features(features: u64) -> Self {
         Self {
             is_kademlia: features & features::KADEMLIA != 0,
@@ -53,7 +48,6 @@ impl RingMode {
     }
 
     /// The mode in the text of `INFO` or in `/status`. `setting` gives the value for a name.
-    #[doc(hidden)]
     pub fn from_settings(setting: impl Fn(&str) -> Option<String>) -> Option<Self> {
         let is = |name, words: &[&str]| Some(words.contains(&&*setting(name)?));
         Self::from_flags([
@@ -65,7 +59,6 @@ impl RingMode {
         ])
     }
 
-    #[doc(hidden)]
     pub fn metrics(self) -> impl Iterator<Item = Metric> {
         let flags = [
             self.is_kademlia,
@@ -86,7 +79,7 @@ impl RingMode {
             has_proximity: proximity?,
             refuses_minority: minority?,
             confirms_reads: reads?,
-            // The summaries of earlier versions lack it.
+            // A stored summary may lack it.
             has_leases: leases == Some(true),
         })
     }

@@ -41,7 +41,7 @@ pub fn closing(summary: &Summary, review: &Review) -> Closing {
             counts.misdirected, counts.repeated
         ));
     }
-    let mut cautions = cautions(summary, review);
+    let mut cautions = cautions(summary);
     if summary.bottleneck.limited {
         cautions.push("the generator itself has limited this run; the details say why".to_owned());
     }
@@ -54,8 +54,8 @@ pub fn closing(summary: &Summary, review: &Review) -> Closing {
 }
 
 /// The circumstances that limit what the figures and the verdict say.
-pub(crate) fn cautions(summary: &Summary, review: &Review) -> Vec<String> {
-    let deviations = review.notes.deviations.split_first();
+pub(crate) fn cautions(summary: &Summary) -> Vec<String> {
+    let deviations = summary.deviations.split_first();
     let mut cautions = Vec::from_iter(deviations.map(|(first, rest)| match rest.len() {
         0 => first.clone(),
         more => format!("{first}; {more} more under NOT AS PLANNED"),

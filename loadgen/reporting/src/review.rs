@@ -1,18 +1,17 @@
-//! The parts of a report that the released [`Summary`] has no fields for: the figures of each mode of lookups,
-//! their split into rest and churn, and the notes of the view of the ring.
+//! The figures that come from the histogram log of a run: those of each mode of lookups, and their split into
+//! rest and churn.
 
 use std::collections::BTreeMap;
 use std::io;
 
 use latency::{Latencies, hlog};
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Serialize, Serializer};
 use serde_json::json;
 
 use crate::html::events::{Events, State};
 use crate::seen::Seen;
 use crate::{Hops, Summary};
 
-/// All but the notes is computed from the histogram log, so reports of earlier builds get it too.
 #[derive(Default, Serialize)]
 pub struct Review {
     /// All seconds in which the generator had contact with the ring.
@@ -20,21 +19,6 @@ pub struct Review {
     pub(crate) whole: Option<Part>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) split: Option<Split>,
-    #[serde(flatten)]
-    pub notes: Notes,
-}
-
-/// The findings of the view that no other file of a run has.
-#[derive(Clone, Default, Serialize, Deserialize)]
-pub struct Notes {
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ring_name: Option<String>,
-    /// The number of nodes that were up when the run began.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub nodes_at_start: Option<u32>,
-    /// The ways in which the nodes have not done what was planned.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub deviations: Vec<String>,
 }
 
 #[derive(Default, Serialize)]
@@ -53,7 +37,7 @@ pub(crate) struct Part {
     /// All requests, lookups included.
     pub(crate) requests: Samples,
     pub(crate) lookups: Samples,
-    /// The lookups by their mode. Earlier builds have not logged the modes of those without an answer.
+    /// The lookups by their mode. A stored log may lack the modes of those without an answer.
     pub(crate) modes: BTreeMap<String, Samples>,
 }
 
@@ -67,16 +51,12 @@ pub(crate) struct Samples {
 impl Review {
     /// The review has no figures if the histogram `log` is missing or damaged.
     #[must_use]
-    pub fn new(summary: &Summary, log: &[u8], notes: Notes) -> Self {
+    pub fn new(summary: &Summary, log: &[u8]) -> Self {
         let read = read(summary, log).ok().filter(|_| !log.is_empty());
         let (whole, split) = read.unzip();
         let has_gaps = Seen::of(summary).is_some_and(|it| it.without_contact_s > 0.0);
         let split = split.filter(|_| summary.churn.is_some() || has_gaps);
-        Self {
-            whole,
-            split,
-            notes,
-        }
+        Self { whole, split }
     }
 }
 

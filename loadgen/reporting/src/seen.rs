@@ -69,7 +69,6 @@ impl fmt::Display for Seen {
 
 impl Churn {
     /// Whether the generator was to cause churn. Otherwise it has only seen the events.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_planned(&self) -> bool {
         self.course != NO_COURSE
@@ -78,7 +77,6 @@ impl Churn {
 
 impl Outage {
     /// A time in which no node could be reached for a reason on the generator's side.
-    #[doc(hidden)]
     #[must_use]
     pub fn lost_contact(start_s: f64, length_s: f64) -> Self {
         Self {
@@ -90,7 +88,6 @@ impl Outage {
         }
     }
 
-    #[doc(hidden)]
     #[must_use]
     pub fn is_lost_contact(&self) -> bool {
         self.reason == LOST_CONTACT
@@ -99,15 +96,13 @@ impl Outage {
 
 impl Summary {
     /// Adds to the requests that a target has got.
-    #[doc(hidden)]
     pub fn count_sent(&mut self, target: &str, requests: u64) {
         let name = format!("{SENT_TO}{target}");
         let before = self.metric(&name).unwrap_or_default() as u64;
         self.set_metric(&name, "requests", before + requests);
     }
 
-    /// The requests that each target has got, without repeats. Reports of earlier builds have none.
-    #[doc(hidden)]
+    /// The requests that each target has got, without repeats. A stored report may have none.
     pub fn sent(&self) -> impl Iterator<Item = (&str, u64)> {
         let metrics = self.metrics.iter();
         metrics.filter_map(|it| Some((it.name.strip_prefix(SENT_TO)?, it.value as u64)))

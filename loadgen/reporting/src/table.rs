@@ -10,16 +10,9 @@ use super::RingMode;
 use crate::review::Review;
 use crate::{Churn, ChurnEvent, Hops, Kept, Summary, chord_paper, overview};
 
-/// `latency` is the histogram behind the summary, in nanoseconds.
+/// The details, and then the last screen. `latency` is the histogram behind the summary, in nanoseconds.
 #[must_use]
-pub fn render(summary: &Summary, latency: &Histogram<u64>) -> String {
-    render_reviewed(summary, latency, &Review::default())
-}
-
-/// The details, and then the last screen.
-#[doc(hidden)]
-#[must_use]
-pub fn render_reviewed(summary: &Summary, latency: &Histogram<u64>, review: &Review) -> String {
+pub fn render(summary: &Summary, latency: &Histogram<u64>, review: &Review) -> String {
     let mut page = Page::default();
     page.head(summary);
     page.figures(summary);
@@ -31,7 +24,7 @@ pub fn render_reviewed(summary: &Summary, latency: &Histogram<u64>, review: &Rev
     if let Some(churn) = &summary.churn {
         page.churn(summary, churn);
     }
-    for deviation in &review.notes.deviations {
+    for deviation in &summary.deviations {
         let _ = writeln!(page.text, "NOT AS PLANNED: {deviation}");
     }
     if let Some(churn) = summary
@@ -153,13 +146,7 @@ impl Page {
     }
 
     /// Bars on a logarithmic scale with three steps a decade, from the first to the last step that
-    /// holds a sample.
-    pub fn histogram(&mut self, latency: &Histogram<u64>) {
-        self.latencies(&Latencies::split(latency, 0));
-    }
-
-    /// Like [`Self::histogram`]. The requests without an answer have the last bar.
-    #[doc(hidden)]
+    /// holds a sample. The requests without an answer have the last bar.
     pub fn latencies(&mut self, latencies: &Latencies) {
         let (steps, total) = (steps(latencies), latencies.len());
         let Some(most) = steps.values().copied().max() else {
@@ -181,17 +168,7 @@ impl Page {
         line!(self);
     }
 
-    /// Several histograms side by side, on the same steps.
-    pub fn histograms(&mut self, title: &str, columns: &[(&str, &Histogram<u64>)]) {
-        let split = columns
-            .iter()
-            .map(|(name, it)| (*name, Latencies::split(it, 0)));
-        let split = Vec::from_iter(split);
-        self.latency_columns(title, &Vec::from_iter(split.iter().map(|it| (it.0, &it.1))));
-    }
-
-    /// Like [`Self::histograms`]. The requests without an answer have the last row.
-    #[doc(hidden)]
+    /// Several histograms side by side, on the same steps. The requests without an answer have the last row.
     pub fn latency_columns(&mut self, title: &str, columns: &[(&str, &Latencies)]) {
         let all = Vec::from_iter(columns.iter().map(|(_, latencies)| steps(latencies)));
         let mut head = format!("{title:<21}");
@@ -478,7 +455,6 @@ fn percent(part: u64, total: u64) -> f64 {
 }
 
 /// Prints large times with fewer digits, so that columns stay narrow.
-#[doc(hidden)]
 pub fn micros(us: f64) -> String {
     match us {
         us if us < 100.0 => format!("{us:.1}"),
@@ -497,7 +473,6 @@ pub(crate) fn time(ns: u64) -> String {
 }
 
 /// A whole number with spaces between its thousands.
-#[doc(hidden)]
 pub fn round(number: f64) -> String {
     let digits = format!("{number:.0}");
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
@@ -561,7 +536,7 @@ mod tests {
             example,
         });
         summary.bottleneck.reasons.push("too slow".to_owned());
-        let page = render(&summary, &latency);
+        let page = render(&summary, &latency, &Review::default());
         for text in [
             "60.0",
             "50 us .. 100 us",

@@ -24,7 +24,7 @@ impl Verdict {
     /// The verdict under the flags that the run had.
     #[must_use]
     pub fn of(summary: &Summary) -> Self {
-        // The reports of earlier builds have only their command line.
+        // A stored report may have only its command line.
         let is_strict =
             summary.metric(STRICT) > Some(0.0) || summary.command.iter().any(|it| it == "--strict");
         let mut verdict = Self::of_counts(summary, is_strict);
@@ -97,7 +97,6 @@ impl fmt::Display for Verdict {
 
 impl Summary {
     /// Whether the run as a whole has failed, and no answer has broken a promise.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_only_failed(&self) -> bool {
         self.failure.is_some() && self.findings(false).is_empty()
@@ -105,7 +104,6 @@ impl Summary {
 
     /// Counts reads that have missed values which the targets had a right to drop. These values `are_lost` if the
     /// targets have not used that right.
-    #[doc(hidden)]
     pub fn count_absences(&mut self, reads: u64, are_lost: bool) {
         let lost = if are_lost { reads } else { 0 };
         self.counts.lost += lost;

@@ -3,7 +3,7 @@
 
 use std::io;
 use std::os::unix::process::CommandExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use reporting::quantity::duration;
 
 /// The arguments that are passed on.
 #[derive(Debug, Args)]
-pub struct CheckArgs {
+pub(crate) struct CheckArgs {
     /// The file that `loadgen churn --history` has written
     file: PathBuf,
     /// An object is undecided if the search for an order of its calls takes longer
@@ -21,20 +21,10 @@ pub struct CheckArgs {
 }
 
 impl CheckArgs {
-    #[must_use]
-    pub fn file(&self) -> &Path {
-        &self.file
-    }
-
-    #[must_use]
-    pub const fn timeout(&self) -> Duration {
-        self.timeout
-    }
-
     /// Replaces this process with the checker, which lies beside this program or on `PATH`. Returns
     /// why that has failed.
     #[must_use]
-    pub fn exec(&self) -> String {
+    pub(crate) fn exec(&self) -> String {
         let beside = std::env::current_exe().map(|it| it.with_file_name(PROGRAM));
         let program = beside
             .ok()

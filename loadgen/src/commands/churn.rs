@@ -24,24 +24,20 @@ use driver::plan::{Plan, Target};
 use driver::protocol::dialect::SetupError;
 use driver::recording::{HistoryPace, Recording};
 use driver::run::expiry::expire_keys;
-use driver::run::{Outcome, RunError, audit, dataset, make_dir, run_on};
+use driver::run::{Outcome, RunError, audit, dataset, make_dir};
 use driver::workload::dataset::Dataset;
-use reporting::review::{Notes, Review};
+use reporting::review::Review;
 use reporting::verdict::FOREIGN_VALUES;
 use reporting::{Churn, DROPPED_EVENTS, Judged, Kept, RingSettings};
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 
 use super::cli::{ChurnArgs, Nodes};
-pub use super::fleet::End;
-#[doc(hidden)]
-pub use super::fleet::Stopped;
 use super::fleet::dev_ring::DevRing;
-use super::fleet::{Fleet, facts};
+use super::fleet::{Fleet, Stopped, facts};
 use super::view::View;
 use super::view::journal::{Fate, ORDER_FAILED};
-pub(crate) use course::Agenda;
-pub use course::{Course, Habits};
+pub(crate) use course::{Agenda, Course, Habits};
 use ledger::Ledger;
 pub(crate) use ledger::Promise;
 use majority::{Care, Majority};
@@ -49,24 +45,10 @@ use sessions::{Sessions, Terms};
 
 /// Executes a run while nodes end and come back. Once the measurement has a result, a later failure
 /// is told in [`reporting::Summary::failure`].
-pub fn run(
-    arguments: &ChurnArgs,
-    command: Vec<String>,
-    interrupt: &Arc<AtomicBool>,
-) -> Result<Outcome, RunError> {
-    run_watched(
-        arguments,
-        command,
-        interrupt,
-        &Stopped::default(),
-        |it, _| it,
-    )
-}
-
-/// Like [`run`]. Meanwhile `stopped` has the nodes that would stay down if the process ended.
+///
+/// Meanwhile `stopped` has the nodes that would stay down if the process ended.
 /// `show` gets the result before the keys get their lifetime.
-#[doc(hidden)]
-pub fn run_watched<T>(
+pub(crate) fn run<T>(
     arguments: &ChurnArgs,
     command: Vec<String>,
     interrupt: &Arc<AtomicBool>,
@@ -84,7 +66,7 @@ pub fn run_watched<T>(
     run_at(arguments, dev.as_ref(), command, interrupt, stopped, show)
 }
 
-/// Like [`run_watched`]. The caller has started the ring of `--dev`.
+/// Like [`run`]. The caller has started the ring of `--dev`.
 pub(super) fn run_at<T>(
     arguments: &ChurnArgs,
     dev: Option<&DevRing>,
@@ -247,9 +229,10 @@ impl Trial<'_> {
             let (begin, begun) = oneshot::channel();
             let (end, ended) = oneshot::channel();
             let driver = scope.spawn(move || runtime.block_on(self.drive(seed, begun, ended)));
-            let outcome = run_on(self.plan.clone(), &self.data, self.interrupt, |started| {
-                let _ = begin.send(started);
-            });
+            let outcome =
+                driver::run::run(self.plan.clone(), &self.data, self.interrupt, |started| {
+                    let _ = begin.send(started);
+                });
             drop(end);
             if let Ok(outcome) = &outcome {
                 // This report stays if the process is ended while it waits for the nodes. The final
@@ -258,8 +241,7 @@ impl Trial<'_> {
                     failures: vec![UNFINISHED.to_owned()],
                     ..Ending::default()
                 };
-                let (outcome, notes) = self.complete(outcome.clone(), ending);
-                let _ = outcome.write_reviewed(out, notes);
+                let _ = self.complete(outcome.clone(), ending).write(out);
             }
             let ending = driver.join();
             (outcome, ending.unwrap_or_else(|it| resume_unwind(it)))
@@ -280,12 +262,12 @@ impl Trial<'_> {
             judged.absent += outcome.summary.counts.lost;
             judged.broken += outcome.summary.counts.lost;
         }
-        let (mut outcome, notes) = self.complete(outcome, ending);
+        let mut outcome = self.complete(outcome, ending);
         // The simulator would begin with all nodes up.
         if self.fleet.nodes().iter().all(|it| !it.was_down) {
             forecast::add(&mut outcome.summary);
         }
-        let written = outcome.write_reviewed(out, notes);
+        let written = outcome.write(out);
         let review = written.inspect_err(|_| self.tell(outcome.summary.failure.as_slice()))?;
         Ok((outcome, review))
     }
@@ -366,9 +348,9 @@ impl Trial<'_> {
     }
 
     /// Adds the events so far and the findings to the result of the measurement.
-    fn complete(&self, mut outcome: Outcome, mut ending: Ending) -> (Outcome, Notes) {
+    fn complete(&self, mut outcome: Outcome, mut ending: Ending) -> Outcome {
         let (summary, agenda) = (&mut outcome.summary, &self.sessions.agenda);
-        let (notes, fates) = self.sessions.view.complete(summary, agenda.planned());
+        let fates = self.sessions.view.complete(summary, agenda.planned());
         if fates.contains(&ORDER_FAILED) && !fates.contains(&Fate::Happened) {
             ending.failures.insert(
                 0,
@@ -387,7 +369,7 @@ impl Trial<'_> {
         summary.set_metric(FOREIGN_VALUES, "values", self.data.foreign_values());
         let failures = summary.failure.take().into_iter().chain(ending.failures);
         summary.failure = failures.reduce(|all, next| format!("{all}; {next}"));
-        (outcome, notes)
+        outcome
     }
 
     /// Tells the events and the failures of a run that gets no report.

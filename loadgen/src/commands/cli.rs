@@ -18,25 +18,26 @@ use proto::dht_api;
 use proto::message::LookupMode;
 use reporting::quantity::{count, duration, rate, share};
 
+use self::sweep::SweepArgs;
+use crate::commands::check::CheckArgs;
 use crate::commands::find_max::Limit;
 
 mod churn;
 mod ring;
 pub(super) mod sweep;
 
-pub use churn::ChurnArgs;
-pub(crate) use churn::Nodes;
+pub(crate) use churn::{ChurnArgs, Nodes};
 
 /// Measures the latency and the hop counts of a live Chordite ring.
 #[derive(Debug, Parser)]
 #[command(name = "loadgen", version)]
-pub struct Cli {
+pub(crate) struct Cli {
     #[command(subcommand)]
-    pub command: Command,
+    pub(crate) command: Command,
 }
 
 #[derive(Debug, Subcommand)]
-pub enum Command {
+pub(crate) enum Command {
     /// Put load on one or more nodes and report latency, hop counts and errors
     #[command(after_help = WORDS)]
     Run(Box<RunArgs>),
@@ -73,6 +74,11 @@ pub enum Command {
         /// The folder, which must exist
         out: PathBuf,
     },
+    /// Make one run for each rate, session or size of the ring, and draw latency and hops over that value
+    #[command(after_help = SWEEP)]
+    Sweep(SweepArgs),
+    /// Check whether a history is linearizable. Exits with 1 if not, and with 3 if that is undecided
+    Check(CheckArgs),
 }
 
 /// Explains the counts of the report whose names are not clear by themselves.
@@ -106,18 +112,27 @@ With --out, each run gets a folder of its own, and report.html shows the latency
 A wrong or lost value ends the search, and fails it. With --strict, a rate with any error is too high.
 ";
 
+const SWEEP: &str = "\
+Exactly one of --rate, --session and --dev has a list:
+  loadgen sweep --dev 4 --session 8s,20s --duration 10s --out sweep
+
+Without a session, --ring needs no commands. With the usual ports and without --judge, each point is
+then a `loadgen run`, which needs no password and has no last check of the values. --shape only turns
+--half-life into a session. The file of --history lies in the folder of each run.
+";
+
 #[derive(Debug, Args)]
-pub struct FindMaxArgs {
+pub(crate) struct FindMaxArgs {
     /// Limit of the latency, with a percentile and a time
     #[arg(long, value_parser = Limit::parse, default_value = "p99<2ms", value_name = "LIMIT")]
-    pub slo: Limit,
+    pub(crate) slo: Limit,
     #[command(flatten)]
-    pub run: RunArgs,
+    pub(crate) run: RunArgs,
 }
 
 impl FindMaxArgs {
     /// The plan of the first run.
-    pub fn plan(&mut self, command: Vec<String>) -> Result<Plan, SetupError> {
+    pub(crate) fn plan(&mut self, command: Vec<String>) -> Result<Plan, SetupError> {
         let pace = &mut self.run.load.pace;
         pace.rate.get_or_insert(1_000.0);
         if pace.requests.is_none() {
@@ -142,27 +157,27 @@ failed, 2 if the runs cannot be compared, are too short, or both have only lower
 ";
 
 #[derive(Debug, Args)]
-pub struct CompareArgs {
+pub(crate) struct CompareArgs {
     /// Folders that `--out` has named. If several builds took turns, those of the same build are
     /// separated by commas, in the order of the turns
     #[arg(required = true, num_args = 2..=26, value_name = "DIR")]
     runs: Vec<String>,
     /// Compare runs even if their loads were different
     #[arg(long)]
-    pub anyway: bool,
+    pub(crate) anyway: bool,
 }
 
 impl CompareArgs {
     /// The folders of each build.
     #[must_use]
-    pub fn builds(&self) -> Vec<Vec<PathBuf>> {
+    pub(crate) fn builds(&self) -> Vec<Vec<PathBuf>> {
         let folders = |list: &String| list.split(',').map(PathBuf::from).collect();
         self.runs.iter().map(folders).collect()
     }
 }
 
 #[derive(Debug, Args)]
-pub struct RunArgs {
+pub(crate) struct RunArgs {
     /// One host of a ring, such as that of `chordite init`. The run finds all nodes through it, follows
     /// those that come and go, and uses the native protocol over TLS. It sends 500 requests a second, half of them lookups,
     /// unless --rate and --lookups say otherwise. PORT is the p2p port [default: 7501]
@@ -224,12 +239,12 @@ pub struct RunArgs {
     #[arg(long, default_value_t = 64, value_name = "BYTES")]
     frame_bytes: u32,
     #[command(flatten)]
-    pub load: LoadArgs,
+    pub(crate) load: LoadArgs,
 }
 
 /// The load, whatever the targets are.
 #[derive(Debug, Args)]
-pub struct LoadArgs {
+pub(crate) struct LoadArgs {
     #[command(flatten)]
     pace: PaceArgs,
     #[command(flatten)]
@@ -241,10 +256,10 @@ pub struct LoadArgs {
     out: Option<PathBuf>,
     /// Exit with status 1 on any error, not only on wrong or lost values
     #[arg(long)]
-    pub strict: bool,
+    pub(crate) strict: bool,
     /// Show neither progress nor the result table
     #[arg(short, long)]
-    pub quiet: bool,
+    pub(crate) quiet: bool,
 }
 
 #[derive(Debug, Args)]
@@ -399,8 +414,7 @@ enum ConfirmArg {
 
 impl RunArgs {
     /// Asks the host of `--ring` for all nodes, which become the targets of the plan.
-    #[doc(hidden)]
-    pub fn find_nodes(&mut self) -> Result<Option<Census>, RunError> {
+    pub(crate) fn find_nodes(&mut self) -> Result<Option<Census>, RunError> {
         if self.ring.is_none() {
             return Ok(None);
         }
@@ -410,9 +424,8 @@ impl RunArgs {
     }
 
     /// Advice for a run that has reached no target.
-    #[doc(hidden)]
     #[must_use]
-    pub fn advice(&self) -> Option<String> {
+    pub(crate) fn advice(&self) -> Option<String> {
         let first = ring::Host::parse(self.targets.first()?).ok()?;
         (self.protocol == TargetProtocol::Dht).then(|| {
             format!(
@@ -424,7 +437,7 @@ impl RunArgs {
     }
 
     /// Checks the arguments and turns them into a plan. The error is one sentence for the operator.
-    pub fn plan(&self, command: Vec<String>) -> Result<Plan, SetupError> {
+    pub(crate) fn plan(&self, command: Vec<String>) -> Result<Plan, SetupError> {
         let protocol = self.protocol()?;
         let is_native = matches!(protocol, Protocol::Native { .. });
         let entry = Vec::from_iter(self.ring.iter().map(ring::Host::p2p));

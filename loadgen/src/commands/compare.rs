@@ -22,7 +22,7 @@ use verdict::Verdict;
 
 /// Prints as tables and one sentence for each verdict.
 #[derive(Debug)]
-pub struct Comparison {
+pub(crate) struct Comparison {
     builds: Vec<Build>,
     /// Differences between the loads, which the operator has accepted.
     differences: Vec<String>,
@@ -65,7 +65,7 @@ struct Kind {
 
 /// Why runs cannot be compared.
 #[derive(Debug, Error)]
-pub enum CompareError {
+pub(crate) enum CompareError {
     #[error(transparent)]
     Folder(#[from] FolderError),
     #[error("the builds have different numbers of runs, but each turn needs a run of every build")]
@@ -90,7 +90,7 @@ struct Run {
 ///
 /// # Errors
 /// If a folder is not readable, or if the loads differ and `anyway` is false.
-pub fn compare(builds: &[Vec<PathBuf>], anyway: bool) -> Result<Comparison, CompareError> {
+pub(crate) fn compare(builds: &[Vec<PathBuf>], anyway: bool) -> Result<Comparison, CompareError> {
     if builds.iter().any(|build| build.len() != builds[0].len()) {
         return Err(CompareError::Turns);
     }
@@ -148,7 +148,7 @@ impl Comparison {
     /// Whether some build is worse than the first one: slower, or with more failures. `None` if the
     /// runs are too short to tell, or if both have only lower bounds.
     #[must_use]
-    pub fn is_worse(&self) -> Option<bool> {
+    pub(crate) fn is_worse(&self) -> Option<bool> {
         let verdicts = || self.kinds.iter().flat_map(|kind| &kind.verdicts);
         let is_slower = verdicts().any(|verdict| verdict.is_worse() == Some(true));
         let is_worse = is_slower

@@ -22,7 +22,7 @@ use super::series::{Conclusion, Series};
 
 /// A limit of the latency, such as `p99<2ms`.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Limit {
+pub(crate) struct Limit {
     percentile: f64,
     below: Duration,
 }
@@ -77,31 +77,16 @@ impl Search {
     }
 }
 
-/// The result of a search.
-#[derive(Clone, Copy, Debug)]
-pub struct Found {
-    /// The highest good rate; `None` if there is none.
-    pub rate: Option<f64>,
-    /// Why a higher rate may be possible.
-    pub doubt: Option<&'static str>,
-}
-
 /// Runs `plan` at one rate after the other, and prints a line for each. A bad rate gets a second
 /// chance, because other programs on the machine may have disturbed the first run.
 /// A wrong or lost value ends the search without a rate.
-pub fn find(plan: &Plan, limit: Limit, interrupt: &Arc<AtomicBool>) -> Result<Found, RunError> {
-    let (found, conclusion) = find_on(plan, None, limit, interrupt)?;
-    conclusion.error.map_or(Ok(found), Err)
-}
-
-/// Like [`find`]. With a `census`, each run has a view of the ring.
-#[doc(hidden)]
-pub fn find_on(
+/// With a `census`, each run has a view of the ring.
+pub(crate) fn find(
     plan: &Plan,
     census: Option<Census>,
     limit: Limit,
     interrupt: &Arc<AtomicBool>,
-) -> Result<(Found, Conclusion), RunError> {
+) -> Result<Conclusion, RunError> {
     let title = format!("Search for the highest rate with {}", limit.text());
     let mut curve = Curve::new(&title, plan.command.clone(), Variable::Rate);
     if !curve.percentiles.contains(&limit.percentile) {
@@ -206,11 +191,7 @@ impl Runs<'_> {
         measured
     }
 
-    fn conclude(
-        mut self,
-        limit: Limit,
-        error: Option<RunError>,
-    ) -> Result<(Found, Conclusion), RunError> {
+    fn conclude(mut self, limit: Limit, error: Option<RunError>) -> Result<Conclusion, RunError> {
         let (curve, limit) = (&mut self.series.curve, limit.text());
         let has_findings = !curve.verdict.faults.is_empty();
         let is_unfinished = error.is_some();
@@ -221,11 +202,8 @@ impl Runs<'_> {
         if is_unfinished {
             self.doubt = Some("the search was interrupted");
         }
-        let found = Found {
-            rate: self.search.good.filter(|_| !has_findings),
-            doubt: self.doubt,
-        };
-        curve.answer = Some(match (found.rate, found.doubt) {
+        let found = self.search.good.filter(|_| !has_findings);
+        curve.answer = Some(match (found, self.doubt) {
             (Some(rate), None) => format!("{rate:.0} requests a second are possible with {limit}"),
             (Some(rate), Some(doubt)) => format!(
                 "{rate:.0} requests a second are possible with {limit}, perhaps more: {doubt}"
@@ -242,7 +220,7 @@ impl Runs<'_> {
                 .iter()
                 .position(|it| Some(&it.value) == rate.map(value).as_ref())
         };
-        let deciding = match found.rate {
+        let deciding = match found {
             Some(_) => [point(self.search.good), point(self.search.bad)],
             // The last run tells why there is none.
             None => [curve.points.len().checked_sub(1), None],
@@ -255,7 +233,7 @@ impl Runs<'_> {
                 .verdict
                 .add(&curve.variable.folder(&point.value), &point.verdict);
         }
-        if found.rate.is_none() && !has_findings {
+        if found.is_none() && !has_findings {
             curve
                 .verdict
                 .faults
@@ -268,7 +246,7 @@ impl Runs<'_> {
             error,
         };
         print_line("");
-        Ok((found, conclusion))
+        Ok(conclusion)
     }
 }
 

@@ -22,10 +22,10 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
 use self::admin::{PROBE_MAX, Server};
-pub use self::end::End;
+pub(crate) use self::end::End;
 pub(crate) use self::remote::Remote;
 use self::remote::{Access, is_return};
-pub use self::stopped::Stopped;
+pub(crate) use self::stopped::Stopped;
 
 /// The nodes, and the way in which they are told to end and to start.
 pub(crate) struct Fleet {

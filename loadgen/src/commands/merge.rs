@@ -12,7 +12,7 @@ use driver::run::timeline::Timeline;
 use driver::run::{Outcome, RunError, begin_log, digest, make_dir, outages, output};
 use reporting::conditions::differences;
 use reporting::folder::{Folder, FolderError};
-use reporting::review::{Notes, Review};
+use reporting::review::Review;
 use reporting::verdict::{
     EXCUSED_ABSENCES, FOREIGN_VALUES, STRICT, UNEXPLAINED_REFUSALS, UNEXPLAINED_REPEATS,
     UNPLANNED_ENDS,
@@ -25,7 +25,7 @@ use thiserror::Error;
 
 /// Why runs cannot be merged.
 #[derive(Debug, Error)]
-pub enum MergeError {
+pub(crate) enum MergeError {
     #[error(transparent)]
     Folder(#[from] FolderError),
     #[error(transparent)]
@@ -54,13 +54,7 @@ struct Part {
 ///
 /// # Errors
 /// If the runs do not belong together, or if a file cannot be read or written.
-pub fn merge(out: &Path, runs: &[PathBuf], command: Vec<String>) -> Result<Outcome, MergeError> {
-    merge_reviewed(out, runs, command).map(|(outcome, _)| outcome)
-}
-
-/// Like [`merge`].
-#[doc(hidden)]
-pub fn merge_reviewed(
+pub(crate) fn merge(
     out: &Path,
     runs: &[PathBuf],
     command: Vec<String>,
@@ -107,7 +101,6 @@ pub fn merge_reviewed(
         targets: targets(&summaries),
         workload: workload(&summaries),
         wall_s: wall.as_secs_f64(),
-        metrics: Vec::new(),
         counts: totals.counts,
         latency: Percentiles::of(&latency),
         service: Percentiles::of(&totals.service),
@@ -116,12 +109,12 @@ pub fn merge_reviewed(
         hops: digest::hops(&totals),
         errors: digest::errors(&totals),
         intervals: seconds,
-        churn: None,
         generator: generator(&summaries),
         bottleneck: bottleneck(&parts),
         io_driver: digest::io_driver(summaries.iter().flat_map(|it| it.io_driver.split(", "))),
         failure: summaries.iter().find_map(|it| it.failure.clone()),
         outages: outages::join(parts.iter().flat_map(Part::outages)),
+        ..Summary::default()
     };
     let achieved = summaries
         .iter()
@@ -149,14 +142,14 @@ pub fn merge_reviewed(
             summary.set_metric(name, "requests", sum(name));
         }
     }
-    let notes = add_view(&parts, &mut summary)?;
+    add_view(&parts, &mut summary);
     let outcome = Outcome { summary, latency };
-    let review = outcome.write_reviewed(out, notes)?;
+    let review = outcome.write(out)?;
     Ok((outcome, review))
 }
 
 /// The runs have seen the same events, so the result gets those of the run that has seen most.
-fn add_view(parts: &[Part], summary: &mut Summary) -> Result<Notes, FolderError> {
+fn add_view(parts: &[Part], summary: &mut Summary) {
     let events = |it: &&Part| {
         it.folder
             .summary
@@ -177,7 +170,9 @@ fn add_view(parts: &[Part], summary: &mut Summary) -> Result<Notes, FolderError>
     if let Some(ends) = own.metric(UNPLANNED_ENDS) {
         summary.set_metric(UNPLANNED_ENDS, "events", ends as u64);
     }
-    witness.folder.notes()
+    summary.ring_name.clone_from(&own.ring_name);
+    summary.nodes_at_start = own.nodes_at_start;
+    summary.deviations.clone_from(&own.deviations);
 }
 
 /// Refuses runs that do not belong together.

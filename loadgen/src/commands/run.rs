@@ -10,9 +10,9 @@ use driver::plan::{Plan, Protocol, Target};
 use driver::protocol::dialect::SetupError;
 use driver::run::expiry::expire_keys;
 use driver::run::survey::Census;
-use driver::run::{Outcome, RunError, dataset, run_on};
+use driver::run::{Outcome, RunError, dataset};
 use driver::workload::dataset::Dataset;
-use reporting::review::{Notes, Review};
+use reporting::review::Review;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
@@ -24,7 +24,7 @@ use super::fleet::{Fleet, Remote, Stopped};
 use super::view::View;
 
 /// `show` gets the result before the keys get their lifetime, which takes a while if they are many.
-pub fn run<T>(
+pub(crate) fn run<T>(
     arguments: &mut RunArgs,
     command: Vec<String>,
     interrupt: &Arc<AtomicBool>,
@@ -47,19 +47,22 @@ pub(crate) fn measure(
     interrupt: &Arc<AtomicBool>,
 ) -> Result<(Outcome, Review), RunError> {
     if census.is_none() && plan.mix.lookup_modes.len() < 2 {
-        return Ok((run_on(plan, data, interrupt, |_| {})?, Review::default()));
+        return Ok((
+            driver::run::run(plan, data, interrupt, |_| {})?,
+            Review::default(),
+        ));
     }
     // The review is read from the histogram log. Without any folder, the report has only the whole run.
     let scratch = scratch_folder(plan.out.as_deref()).unwrap_or(None);
     plan.out = plan.out.or(scratch.as_ref().map(|it| it.path().to_owned()));
     let out = plan.out.clone();
-    let (outcome, notes) = match census {
+    let outcome = match census {
         Some(census) => follow(plan, census, data, interrupt)?,
-        None => (run_on(plan, data, interrupt, |_| {})?, Notes::default()),
+        None => driver::run::run(plan, data, interrupt, |_| {})?,
     };
     let review = match out {
-        Some(out) => outcome.write_reviewed(&out, notes)?,
-        None => Review::new(&outcome.summary, &[], notes),
+        Some(out) => outcome.write(&out)?,
+        None => Review::default(),
     };
     Ok((outcome, review))
 }
@@ -70,7 +73,7 @@ fn follow(
     census: &Census,
     data: &Arc<Dataset>,
     interrupt: &Arc<AtomicBool>,
-) -> Result<(Outcome, Notes), RunError> {
+) -> Result<Outcome, RunError> {
     let Protocol::Native { identity } = &plan.protocol else {
         unreachable!("only the native protocol takes a census");
     };
@@ -95,15 +98,15 @@ fn follow(
             }
         };
         let watch = scope.spawn(|| runtime.block_on(watch));
-        let outcome = run_on(plan, data, interrupt, |started| {
+        let outcome = driver::run::run(plan, data, interrupt, |started| {
             let _ = begin.send(started);
         });
         drop(end);
         watch.join().unwrap_or_else(|it| resume_unwind(it));
         outcome
     })?;
-    let (notes, _) = view.complete(&mut outcome.summary, 0);
-    Ok((outcome, notes))
+    view.complete(&mut outcome.summary, 0);
+    Ok(outcome)
 }
 
 /// The admin pages of a ring of `chordite init`, if the user has its password. The run does not need them.

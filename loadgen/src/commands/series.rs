@@ -7,12 +7,12 @@ use reporting::closing::Closing;
 use reporting::curve::{Curve, Point};
 
 /// The result of several runs.
-pub struct Conclusion {
-    pub closing: Closing,
+pub(crate) struct Conclusion {
+    pub(crate) closing: Closing,
     /// Whether the only faults are those of runs as a whole, such as a node that has not come back.
-    pub has_only_failures: bool,
+    pub(crate) has_only_failures: bool,
     /// Why later runs could not take place.
-    pub error: Option<RunError>,
+    pub(crate) error: Option<RunError>,
 }
 
 pub(super) struct Series {

@@ -14,16 +14,17 @@ use reporting::review::Review;
 use reporting::seen::Seen;
 use reporting::verdict::Verdict;
 
-use super::churn::{self, Stopped};
-pub use super::cli::sweep::SweepArgs;
+use super::churn;
+use super::cli::sweep::SweepArgs;
 use super::cli::{ChurnArgs, Nodes};
 use super::fleet::BACK_MAX;
+use super::fleet::Stopped;
 use super::fleet::dev_ring::DevRing;
 use super::run;
 use super::series::{Conclusion, Series};
 
 /// Meanwhile `stopped` has the nodes that would stay down if the process ended.
-pub fn sweep(
+pub(crate) fn sweep(
     arguments: &SweepArgs,
     command: Vec<String>,
     interrupt: &Arc<AtomicBool>,

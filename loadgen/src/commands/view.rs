@@ -19,7 +19,6 @@ use driver::plan::owners::{Owners, Retry};
 use driver::protocol::probe::Sign;
 use driver::run::survey::Census;
 use proto::peer::NodeName;
-use reporting::review::Notes;
 use reporting::seen::NO_COURSE;
 use reporting::verdict::{UNEXPLAINED_REFUSALS, UNEXPLAINED_REPEATS, UNPLANNED_ENDS};
 use reporting::{Churn, ChurnEvent, Summary};
@@ -168,8 +167,8 @@ impl View {
         journal.record(planned, &Vec::from_iter(names), now)
     }
 
-    /// Adds the ring as it was seen to the result of the measurement. Also returns the fates of the planned events.
-    pub(super) fn complete(&self, summary: &mut Summary, planned: usize) -> (Notes, Vec<Fate>) {
+    /// Adds the ring as it was seen to the result of the measurement. Returns the fates of the planned events.
+    pub(super) fn complete(&self, summary: &mut Summary, planned: usize) -> Vec<Fate> {
         let record = self.record(planned);
         for second in &mut summary.intervals {
             let end_s = second.start_s + second.length_s;
@@ -200,12 +199,10 @@ impl View {
             events: record.events,
             ..Churn::default()
         });
-        let notes = Notes {
-            ring_name: Some(self.owners.ring_name().to_owned()),
-            nodes_at_start: Some(self.members_at_start),
-            deviations: record.deviations,
-        };
-        (notes, record.fates)
+        summary.ring_name = Some(self.owners.ring_name().to_owned());
+        summary.nodes_at_start = Some(self.members_at_start);
+        summary.deviations = record.deviations;
+        record.fates
     }
 
     fn tasks(&self) -> MutexGuard<'_, JoinSet<()>> {

@@ -4,7 +4,6 @@ use std::ops::Range;
 
 use driver::plan::credentials::Credentials;
 use driver::plan::owners::{Life, Owners};
-use reporting::table;
 
 use super::resp::{converse, nodes};
 use super::*;
@@ -78,7 +77,7 @@ fn an_outage_is_named_and_not_blamed_on_the_generator() {
     ));
     let Outcome { summary, latency } = run(plan, &Arc::default()).unwrap();
     assert_eq!((summary.outages.len(), &summary.failure), (1, &None));
-    let text = table::render(&summary, &latency);
+    let text = table::render(&summary, &latency, &Review::default());
     assert!(text.contains(&format!("OUTAGE: {target} was")), "{text}");
     assert!(!text.contains("the generator limited"), "{text}");
 }

@@ -14,8 +14,8 @@ use hdrhistogram::Histogram;
 use latency::QUANTILES;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt as _, SeedableRng as _};
+use reporting::Percentiles;
 use reporting::outcomes::Outcomes;
-use reporting::{Percentiles, table};
 
 use super::resp::converse;
 use super::*;
@@ -79,7 +79,7 @@ fn outcomes(outcome: &Outcome, dir: &Path) -> Outcomes {
         (it.due, it.unanswered())
     );
     assert_eq!(summary.figures_of(&summary.operations[0]), figures);
-    assert!(table::render(summary, &outcome.latency).contains(&it.to_string()));
+    assert!(screen(&outcome).contains(&it.to_string()));
 
     let json: serde_json::Value =
         serde_json::from_slice(&fs::read(dir.join(SUMMARY_FILE)).unwrap()).unwrap();
@@ -289,7 +289,7 @@ fn a_target_that_stays_silent_gives_lower_bounds() {
             p99.is_lower_bound && max.us >= 100_000.0,
             "{pace}: {p99:?} {max:?}"
         );
-        assert!(table::render(&outcome.summary, &outcome.latency).contains("no answer"));
+        assert!(screen(&outcome).contains("no answer"));
     });
 }
 
@@ -402,11 +402,13 @@ fn a_merge_ranks_the_refusals_of_one_run_above_the_answers_of_all() {
         let out = dir.path().join(name);
         let mut summary = reads(&target, &format!("-c 1 -n 20 -o {}", out.display())).summary;
         (summary.started_unix_ms, summary.wall_s) = (0, 1.0);
-        summary.write(&out.join(SUMMARY_FILE)).unwrap();
+        summary
+            .write(&out.join(SUMMARY_FILE), &Review::default())
+            .unwrap();
         out
     });
     let out = dir.path().join("sum");
-    let sum = merge(&out, &runs, Vec::new()).unwrap();
+    let (sum, _) = merge(&out, &runs, Vec::new()).unwrap();
     let found = outcomes(&sum, &out);
     assert_eq!((found.due, found.failed), (40, 1));
     let [_, p90, p99, ..] = sum.summary.figures().times();
@@ -531,7 +533,7 @@ fn answers_after_the_end_do_not_count_as_achieved() {
     let outcome = reads(&target, &format!("{load} -o {}", dir.path().display()));
     assert_eq!(outcomes(&outcome, dir.path()).due, 100);
     assert!(outcome.summary.metric("throughput").unwrap() <= 100.0);
-    let text = table::render(&outcome.summary, &outcome.latency);
+    let text = screen(&outcome);
     let overview = text.rsplit("\n\n").next().unwrap();
     for part in [
         "p99",

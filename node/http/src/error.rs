@@ -7,7 +7,6 @@ use http_body_util::LengthLimitError;
 
 /// The messages leave it to the caller to name the server.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     #[error("cannot form the request: {0}")]
     Request(hyper::http::Error),

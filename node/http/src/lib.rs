@@ -27,9 +27,7 @@ use tokio::time::timeout;
 pub use error::Error;
 pub use hyper::body::Bytes;
 pub use hyper::{HeaderMap, Method, Request, Response, StatusCode, header};
-pub use pem::FileError;
-#[doc(hidden)]
-pub use pem::{client_config, read_authorities};
+pub use pem::{FileError, client_config, read_authorities};
 pub use tls::Tls;
 
 /// A client of one server.
@@ -66,7 +64,6 @@ impl Client {
     }
 
     /// Names this host in the requests, because a proxy may choose the server by it.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_host(mut self, host: &str) -> Self {
         self.host = host.parse::<IpAddr>().is_err().then(|| host.to_owned());

@@ -17,7 +17,6 @@ pub struct FileError {
 }
 
 /// The settings of a client that trusts `roots`. `own` is the certificate and the key for servers that ask for them.
-#[doc(hidden)]
 pub fn client_config(
     versions: &[&'static SupportedProtocolVersion],
     roots: RootCertStore,
@@ -39,7 +38,6 @@ pub fn client_config(
 }
 
 /// Reads a bundle of authorities, which may have some that cannot be used.
-#[doc(hidden)]
 pub fn read_authorities(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileError> {
     read(path, |pem| {
         let all: Vec<_> = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>()?;

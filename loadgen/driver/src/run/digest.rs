@@ -71,7 +71,6 @@ impl Digest<'_> {
                 .collect(),
             workload: workload(self.plan),
             wall_s,
-            metrics: Vec::new(),
             counts,
             latency: Percentiles::of(self.latency),
             service: Percentiles::of(&self.totals.service),
@@ -80,12 +79,11 @@ impl Digest<'_> {
             hops: hops(self.totals),
             errors: errors(self.totals),
             intervals: self.intervals,
-            churn: None,
             generator,
             bottleneck,
             io_driver: io_driver(self.findings.iter().map(|it| it.io_driver.name())),
-            failure: None,
             outages,
+            ..Summary::default()
         };
         summary.failure = abandoned.or_else(|| unanswered(&summary));
         let achieved = self.findings.iter().map(|it| it.achieved as f64).sum();

@@ -20,7 +20,6 @@ pub enum Ycsb {
 }
 
 /// The way in which a write chooses its key.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Writes {
     /// It replaces the value of a key of the run.
@@ -33,7 +32,6 @@ pub enum Writes {
 
 impl Ycsb {
     /// Parses a name of the command line. The error is one sentence for the operator.
-    #[doc(hidden)]
     pub fn parse(text: &str) -> Result<Self, String> {
         let all = [Self::A, Self::B, Self::C, Self::D, Self::F];
         let found = all.into_iter().find(|mix| mix.name() == text);
@@ -56,7 +54,6 @@ impl Ycsb {
     }
 
     /// The share of requests that write.
-    #[doc(hidden)]
     pub const fn put_ratio(self) -> f64 {
         match self {
             Self::A | Self::F => 0.5,
@@ -65,7 +62,6 @@ impl Ycsb {
         }
     }
 
-    #[doc(hidden)]
     pub const fn writes(self) -> Writes {
         match self {
             Self::A | Self::B | Self::C => Writes::Update,
@@ -74,7 +70,6 @@ impl Ycsb {
         }
     }
 
-    #[doc(hidden)]
     pub const fn popularity(self) -> Popularity {
         match self {
             Self::A | Self::B | Self::C | Self::F => Popularity::ScrambledZipf { theta: THETA },

@@ -7,8 +7,8 @@ use hdrhistogram::Histogram;
 use latency::{Figures, Latencies};
 
 use super::{Picture, escape};
+use crate::Hops;
 use crate::table::{bars, round, time};
-use crate::{Hops, Percentiles};
 
 /// A page for browsers. All text is escaped, except for drawings.
 #[derive(Debug)]
@@ -62,7 +62,6 @@ impl Document {
     ///
     /// # Errors
     /// If a plot cannot be drawn.
-    #[doc(hidden)]
     pub fn pictures(&mut self, pictures: &[Picture]) -> Result<()> {
         self.html += "<div class=\"pictures\">\n";
         for Picture { plot, caption } in pictures {
@@ -86,13 +85,8 @@ impl Document {
         self.html += "</table></div>\n";
     }
 
-    /// Appends the bars of a histogram of nanoseconds, with the same steps as in the terminal.
-    pub fn histogram(&mut self, title: &str, latency: &Histogram<u64>) {
-        self.latencies(title, &Latencies::split(latency, 0));
-    }
-
-    /// Appends the bars of the answers, and one for the requests without an answer.
-    #[doc(hidden)]
+    /// Appends the bars of the answers, with the same steps as in the terminal, and one for the requests without
+    /// an answer.
     pub fn latencies(&mut self, title: &str, latencies: &Latencies) {
         let steps = bars(latencies.answers()).into_iter().map(|bar| {
             let label = format!("{} – {}", time(bar.from_ns), time(bar.to_ns));
@@ -105,6 +99,11 @@ impl Document {
         self.bars(title, &steps);
     }
 
+    /// Like [`Self::latencies`], for a histogram of answers in nanoseconds.
+    pub fn histogram(&mut self, title: &str, answers: &Histogram<u64>) {
+        self.latencies(title, &Latencies::split(answers, 0));
+    }
+
     /// Appends a bar and the latency for each number of hops.
     pub fn hops(&mut self, title: &str, hops: &Hops) {
         let label = |count| format!("{count} {}", if count == 1 { "hop" } else { "hops" });
@@ -113,8 +112,8 @@ impl Document {
         self.bars(&title, &steps.collect::<Vec<_>>());
         if !hops.latency.is_empty() {
             let rows = hops.latency.iter();
-            self.table(&percentile_rows(
-                rows.map(|it| (label(it.rpcs), it.latency)),
+            self.table(&figure_rows(
+                rows.map(|it| (label(it.rpcs), it.latency.into())),
             ));
         }
     }
@@ -143,16 +142,8 @@ impl Document {
     }
 }
 
-/// A table of percentiles with its head. A percentile that needs more samples stays empty.
-#[must_use]
-pub fn percentile_rows(
-    latencies: impl IntoIterator<Item = (String, Percentiles)>,
-) -> Vec<Vec<String>> {
-    figure_rows(latencies.into_iter().map(|(name, it)| (name, it.into())))
-}
-
-/// Like [`percentile_rows`], with `≥` before each lower bound.
-#[doc(hidden)]
+/// A table of percentiles with its head. A lower bound has `≥` before it, and a percentile that needs more
+/// samples stays empty.
 #[must_use]
 pub fn figure_rows(latencies: impl IntoIterator<Item = (String, Figures)>) -> Vec<Vec<String>> {
     let head = [

@@ -24,7 +24,6 @@ pub fn percentile_curve(latency: &Histogram<u64>) -> impl Iterator<Item = (f64, 
 }
 
 /// The curve of all requests that were due. It is dashed from the slowest answer on.
-#[doc(hidden)]
 #[must_use]
 pub fn percentile_series(label: &str, latencies: &Latencies) -> Series {
     let mut points = Vec::from_iter(percentile_curve(&latencies.ranked()));

@@ -118,7 +118,7 @@ mod tests {
             intervals: vec![calm.clone(), calm.clone()],
             ..Summary::default()
         };
-        assert!(second_plots(&summary).is_empty());
+        assert!(second_plots(&summary, &[]).unwrap().is_empty());
 
         summary.errors.push(timeout);
         summary.intervals[1] = bad;
@@ -131,7 +131,7 @@ mod tests {
             events: vec![kill],
             ..Churn::default()
         });
-        let plots = second_plots(&summary);
+        let plots = second_plots(&summary, &[]).unwrap();
         let [errors, faults] = &plots[..] else {
             panic!("{plots:?}");
         };

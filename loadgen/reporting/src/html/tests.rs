@@ -6,7 +6,6 @@ use latency::hlog;
 use latency::hlog::HistogramLog;
 
 use super::*;
-use crate::review::Notes;
 use crate::{ChurnEvent, HopCount, Hops, IntervalStats, Metric, OperationStats, RingSettings};
 
 /// Six seconds of lookups among 16 nodes. No lookup of the fourth second has an answer.
@@ -62,18 +61,12 @@ fn page_of(events: &[(f64, &str)], ring: Option<RingSettings>) -> String {
     let unanswered = ["unanswered", "unanswered_lookup"];
     summary.metrics = unanswered.map(|name| Metric::new(name, "", 100.0)).into();
     summary.hops = Vec::from_iter(Hops::of("recursive", &[0, 250, 250], 0, 0));
-    render_with_log(
+    summary.ring_name = Some("shop".to_owned());
+    render(
         &summary,
         &total.ranked(),
         &log,
-        &Review::new(
-            &summary,
-            &log,
-            Notes {
-                ring_name: Some("shop".to_owned()),
-                ..Notes::default()
-            },
-        ),
+        &Review::new(&summary, &log),
     )
     .unwrap()
 }
@@ -182,7 +175,7 @@ fn the_page_has_a_plot_for_what_was_measured() {
         hops: vec![hops],
         ..Summary::default()
     };
-    let page = render(&summary, &latency).unwrap();
+    let page = render(&summary, &latency, &[], &Review::default()).unwrap();
     assert_eq!(page.matches("<figure>").count(), 4);
     assert!(
         page.contains("<td>1 hop</td><td>3</td><td>100.00 %</td>"),
@@ -190,7 +183,13 @@ fn the_page_has_a_plot_for_what_was_measured() {
     );
     assert!(page.contains("loadgen '&lt;run&gt;'"));
     assert!(page.contains("<title>p99: 0 s, 1.98 ms<"), "{page}");
-    let idle = render(&Summary::default(), &Histogram::new(3).unwrap()).unwrap();
+    let idle = render(
+        &Summary::default(),
+        &Histogram::new(3).unwrap(),
+        &[],
+        &Review::default(),
+    )
+    .unwrap();
     assert!(idle.contains("</h1>\n<p class=\"bad\">0 requests due"));
     assert_eq!(idle.matches("<figure>").count(), 0);
 }

@@ -11,7 +11,7 @@ use crate::commands::view::journal::Fate;
 
 /// When nodes end.
 #[derive(Clone, Debug)]
-pub enum Course {
+pub(crate) enum Course {
     Habits(Habits),
     Script(Vec<Event>),
 }
@@ -53,14 +53,14 @@ impl fmt::Display for Course {
 
 /// How nodes come and go by themselves.
 #[derive(Clone, Copy, Debug)]
-pub struct Habits {
+pub(crate) struct Habits {
     /// Mean time that a node stays.
-    pub session: Duration,
+    pub(crate) session: Duration,
     /// Shape of the distribution; 1 is exponential.
-    pub shape: f64,
+    pub(crate) shape: f64,
     /// Time until a node comes back.
-    pub absence: Duration,
-    pub end: End,
+    pub(crate) absence: Duration,
+    pub(crate) end: End,
 }
 
 /// A course, with the words for it in a report.

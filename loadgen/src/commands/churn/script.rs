@@ -23,10 +23,10 @@ use crate::commands::fleet::End;
 
 /// An event in a script.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Event {
+pub(crate) struct Event {
     /// The time since the measurement began.
-    pub at: Duration,
-    pub what: What,
+    pub(crate) at: Duration,
+    pub(crate) what: What,
 }
 
 impl Event {
@@ -51,7 +51,7 @@ impl Event {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum What {
+pub(crate) enum What {
     End {
         /// The node; `None` means any member.
         node: Option<usize>,

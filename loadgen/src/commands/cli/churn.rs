@@ -14,15 +14,16 @@ use reporting::quantity::duration;
 use super::ring::{self, Host};
 use super::{LoadArgs, RunArgs, TargetProtocol};
 use crate::commands::churn::partitions::{self, Partition, Partitions};
-use crate::commands::churn::{Agenda, Course, End, Habits, Promise, script};
+use crate::commands::churn::{Agenda, Course, Habits, Promise, script};
+use crate::commands::fleet::End;
 use crate::commands::fleet::Remote;
 
 #[derive(Debug, Args)]
-pub struct ChurnArgs {
+pub(crate) struct ChurnArgs {
     #[command(flatten)]
     pub(super) nodes: NodeArgs,
     #[command(flatten)]
-    pub load: LoadArgs,
+    pub(crate) load: LoadArgs,
 }
 
 #[derive(Debug, Args)]

@@ -14,7 +14,7 @@ use super::churn::{ChurnArgs, Spacing};
 
 /// The parsed flags, from which each point gets the arguments of a run.
 #[derive(Debug)]
-pub struct SweepArgs(ArgMatches);
+pub(crate) struct SweepArgs(ArgMatches);
 
 impl Args for SweepArgs {
     fn augment_args(command: Command) -> Command {
@@ -58,7 +58,7 @@ impl FromArgMatches for SweepArgs {
 
 impl SweepArgs {
     #[must_use]
-    pub fn is_quiet(&self) -> bool {
+    pub(crate) fn is_quiet(&self) -> bool {
         self.0.get_flag("quiet")
     }
 

@@ -51,9 +51,8 @@ impl fmt::Display for Comparison {
 
 impl Comparison {
     /// The last screen. The comparison has failed if a build is worse, or if one of its runs has failed.
-    #[doc(hidden)]
     #[must_use]
-    pub fn closing(&self) -> Closing {
+    pub(crate) fn closing(&self) -> Closing {
         let mut closing = Closing {
             verdict: self.runs.clone(),
             ..Closing::default()

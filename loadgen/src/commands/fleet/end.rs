@@ -4,7 +4,7 @@ use clap::ValueEnum;
 
 /// How nodes end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub enum End {
+pub(crate) enum End {
     /// At once, as in a crash
     Kill,
     /// After handing over their values

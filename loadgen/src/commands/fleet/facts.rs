@@ -21,17 +21,17 @@ pub(crate) struct Doubt {
     pub(crate) awaited: BTreeSet<String>,
 }
 
-/// The part of a node's status that a run needs. Earlier builds do not tell all of it.
+/// The part of a node's status that a run needs.
 #[derive(Deserialize)]
 struct Status {
     ring: String,
     successors: u8,
-    finger_bits: Option<u8>,
-    lookup_shortcuts: Option<bool>,
-    stabilize_interval_ms: Option<u64>,
-    reach_timeout_ms: Option<u64>,
+    finger_bits: u8,
+    lookup_shortcuts: bool,
+    stabilize_interval_ms: u64,
+    reach_timeout_ms: u64,
     uptime_s: u64,
-    doubt: Option<Doubt>,
+    doubt: Doubt,
     kademlia: Option<KademliaSettings>,
     delay: Option<Delays>,
 }
@@ -101,7 +101,7 @@ pub(crate) async fn losses(admin: &Server) -> Option<(Losses, Duration)> {
 
 pub(crate) async fn reach_timeout(admin: &Server) -> Option<Duration> {
     let status: Status = admin.json("/status").await.ok()?;
-    status.reach_timeout_ms.map(Duration::from_millis)
+    Some(Duration::from_millis(status.reach_timeout_ms))
 }
 
 /// The settings of the ring, as its first node has them.
@@ -110,11 +110,6 @@ pub(crate) async fn settings(fleet: &Fleet) -> io::Result<Option<RingSettings>> 
         return Ok(None);
     };
     let status: Status = node.admin.json("/status").await?;
-    let (Some(finger_bits), Some(stabilize_interval_ms)) =
-        (status.finger_bits, status.stabilize_interval_ms)
-    else {
-        return Ok(None);
-    };
     let members: Vec<Member> = node.admin.json("/ring").await?;
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let started = now.saturating_sub(Duration::from_secs(status.uptime_s));
@@ -139,9 +134,9 @@ pub(crate) async fn settings(fleet: &Fleet) -> io::Result<Option<RingSettings>> 
         successors: status.successors,
         virtual_nodes: u16::try_from(members.iter().filter(|it| it.node == node.p2p).count())
             .unwrap_or(1),
-        finger_bits,
-        without_shortcuts: status.lookup_shortcuts == Some(false),
-        stabilize_interval_ms,
+        finger_bits: status.finger_bits,
+        without_shortcuts: !status.lookup_shortcuts,
+        stabilize_interval_ms: status.stabilize_interval_ms,
         started_unix_ms: started.as_millis() as u64,
     }))
 }
@@ -165,8 +160,7 @@ pub(crate) async fn denies_eviction(fleet: &Fleet) -> io::Result<bool> {
 pub(crate) async fn doubt(fleet: &Fleet) -> Doubt {
     let mut all = Doubt::default();
     for node in fleet.sound_nodes() {
-        let status = node.admin.json::<Status>("/status").await;
-        if let Some(doubt) = status.ok().and_then(|status| status.doubt) {
+        if let Ok(Status { doubt, .. }) = node.admin.json("/status").await {
             all.slots += doubt.slots;
             all.awaited.extend(doubt.awaited);
         }

@@ -64,17 +64,17 @@ pub(super) struct Member {
     pub(super) node: String,
     #[serde(default)]
     phase: String,
-    /// Only the first member of a node has it, and not in early releases.
+    /// Only the first member of a node has it.
     pub(super) host: Option<HostStatus>,
 }
 
+/// A host that has sent no report in time has only `store_bytes`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct HostStatus {
     pub(super) replication: Option<usize>,
     pub(super) store_bytes: u64,
     pub(super) memory_max: u64,
-    /// Early releases do not tell it.
     pub(super) down: Option<Vec<String>>,
 }
 

@@ -5,12 +5,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Clones share the names, so that the thread for signals can tell them.
 #[derive(Clone, Debug, Default)]
-pub struct Stopped(Arc<Mutex<BTreeSet<String>>>);
+pub(crate) struct Stopped(Arc<Mutex<BTreeSet<String>>>);
 
 impl Stopped {
     /// The names, separated by commas. `None` if all nodes are back.
     #[must_use]
-    pub fn list(&self) -> Option<String> {
+    pub(crate) fn list(&self) -> Option<String> {
         let names = Vec::from_iter(self.names().iter().cloned());
         (!names.is_empty()).then(|| names.join(", "))
     }

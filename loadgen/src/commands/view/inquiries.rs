@@ -117,7 +117,7 @@ impl View {
 const PAUSE: Duration = Duration::from_secs(1);
 /// By this time, the nodes have given up a peer that fell silent.
 const SETTLING: Duration = Duration::from_secs(2);
-/// The default, which earlier releases do not tell.
+/// The default, for a witness that does not answer.
 const REACH_TIMEOUT: Duration = Duration::from_millis(500);
 /// A node gives up a peer after one and a half of them, and a silence looks longer than it was.
 const REACH_TIMEOUTS_TO_NOTICE: u32 = 4;
