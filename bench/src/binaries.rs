@@ -16,7 +16,7 @@ pub struct Binaries {
     pub chordite: PathBuf,
     pub loadgen: PathBuf,
     /// Only needed for predictions.
-    pub sim: PathBuf,
+    pub(crate) sim: PathBuf,
     /// This executable.
     pub bench: PathBuf,
 }
@@ -24,7 +24,7 @@ pub struct Binaries {
 impl Binaries {
     /// Builds missing or stale programs and returns all paths. Fails if the build fails, or if
     /// there is neither cargo nor a built program.
-    pub fn ready() -> Result<Self, BinariesError> {
+    pub(crate) fn ready() -> Result<Self, BinariesError> {
         let binaries = Self::present()?;
         let folder = binaries.bench.parent().unwrap_or(Path::new("."));
         let there = binaries.chordite.exists() && binaries.loadgen.exists();
@@ -84,7 +84,7 @@ impl Binaries {
     }
 
     /// The same paths, but with the `chordite` in the folder `build`.
-    pub fn with_build(&self, build: &Path) -> Result<Self, BinariesError> {
+    pub(crate) fn with_build(&self, build: &Path) -> Result<Self, BinariesError> {
         let chordite = build.join("chordite");
         if !chordite.is_file() {
             return Err(BinariesError::NoBuild(build.to_owned()));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Calls `probe` until it finds something. Fails when `within` is over.
-pub fn wait_until<T>(
+pub(crate) fn wait_until<T>(
     what: &str,
     within: Duration,
     probe: impl FnMut() -> Option<T>,
@@ -12,7 +12,7 @@ pub fn wait_until<T>(
 }
 
 /// The same with longer pauses, for conditions that cost the other process time.
-pub fn wait_calmly<T>(
+pub(crate) fn wait_calmly<T>(
     what: &str,
     within: Duration,
     pause: Duration,
@@ -29,7 +29,7 @@ pub fn wait_calmly<T>(
 pub struct DeadlineError {
     /// The condition, in words.
     pub what: String,
-    pub within: Duration,
+    pub(crate) within: Duration,
 }
 
 /// Short compared with the start of a process, long compared with reading a file.

@@ -218,7 +218,7 @@ pub enum Port {
 impl Kind {
     /// The name on the command line.
     #[must_use]
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Requests => "requests",
             Self::Idle => "idle",
@@ -234,7 +234,7 @@ impl Kind {
     }
 
     #[must_use]
-    pub const fn port(self) -> Port {
+    pub(crate) const fn port(self) -> Port {
         match self {
             Self::Requests | Self::Pipelines | Self::NeverRead | Self::Puts => Port::Api,
             Self::Lookups | Self::Hellos | Self::Strangers => Port::P2p,
@@ -245,7 +245,7 @@ impl Kind {
 
     /// The default number of connections.
     #[must_use]
-    pub const fn connections(self) -> u32 {
+    pub(crate) const fn connections(self) -> u32 {
         match self {
             Self::Requests | Self::Commands => 600,
             Self::Idle => 1_200,
@@ -271,7 +271,7 @@ pub struct Outcome {
     pub closed: u64,
     pub answers: u64,
     /// Answers that call an existing value absent.
-    pub absent: u64,
+    pub(crate) absent: u64,
 }
 
 const REQUESTS_KEYS: u64 = 20_000;

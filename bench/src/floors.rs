@@ -3,6 +3,6 @@
 pub mod disk;
 pub mod durable_floor;
 pub mod echo;
-pub(crate) mod floor_log;
+mod floor_log;
 pub mod gateway_echo;
 pub mod minimal_client;

@@ -15,12 +15,12 @@ use crate::scenario::{Confirm, Distribution};
 
 /// The options of one run.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Run {
+pub(crate) struct Run {
     pub targets: Vec<String>,
     /// Whether each request goes to the host that serves its key.
-    pub is_direct: bool,
+    pub(crate) is_direct: bool,
     /// Protocol spoken to the targets.
-    pub language: Language,
+    pub(crate) language: Language,
     /// The generator logs in to the targets with it.
     pub password: Option<String>,
     /// Total over all targets.
@@ -33,13 +33,13 @@ pub struct Run {
     /// Seed of arrivals, key choice and request mix.
     pub seed: u64,
     /// Seed of keys and values: runs with the same seed share their data.
-    pub data_seed: u64,
+    pub(crate) data_seed: u64,
     /// Bytes of a value or of an echoed frame.
     pub value_bytes: u32,
     /// Share of writes.
     pub puts: f64,
     /// Whether every request is an INCR. Then `puts` and `value_bytes` do not apply.
-    pub is_incr: bool,
+    pub(crate) is_incr: bool,
     /// How writes over the DHT API are confirmed.
     pub confirm: Confirm,
     /// Share of owner lookups, and their modes.
@@ -47,7 +47,7 @@ pub struct Run {
     /// Requests a second of an open loop; `None`: closed loop.
     pub rate: Option<f64>,
     /// Whether every key is written first.
-    pub preload: bool,
+    pub(crate) preload: bool,
     /// Length of the measured part. Zero: one request, however long it takes.
     pub length: Duration,
     /// Load before the measured part, excluded from its figures.
@@ -58,7 +58,7 @@ pub struct Run {
 
 /// Protocol spoken to the targets.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Language {
+pub(crate) enum Language {
     /// Frames that the server returns unchanged.
     Echo,
     Dht,
@@ -74,7 +74,11 @@ pub enum Language {
 
 impl Run {
     /// Runs the generator, whose files go to `folder`.
-    pub fn carry_out(&self, loadgen: &Path, folder: &Path) -> Result<Outcome, GeneratorError> {
+    pub(crate) fn carry_out(
+        &self,
+        loadgen: &Path,
+        folder: &Path,
+    ) -> Result<Outcome, GeneratorError> {
         std::fs::create_dir_all(folder)?;
         let program = self
             .program(loadgen, folder)
@@ -181,8 +185,8 @@ impl Run {
 
 /// The result of a run.
 #[derive(Clone, Debug)]
-pub struct Outcome {
-    pub summary: Summary,
+pub(crate) struct Outcome {
+    pub(crate) summary: Summary,
     /// The table that the generator printed.
     pub table: String,
     /// The command line of the generator.
@@ -191,14 +195,14 @@ pub struct Outcome {
 
 impl Outcome {
     /// Fails if anything was wrong, lost or unanswered, or if there was no answer at all.
-    pub fn faultless(&self) -> Result<(), GeneratorError> {
+    pub(crate) fn faultless(&self) -> Result<(), GeneratorError> {
         faults(&self.summary).map_or(Ok(()), |faults| Err(GeneratorError::Faults(faults)))
     }
 }
 
 /// Why a run has no result, or a bad one.
 #[derive(Debug, thiserror::Error)]
-pub enum GeneratorError {
+pub(crate) enum GeneratorError {
     #[error(transparent)]
     Process(#[from] ProcessError),
     #[error("cannot write or read the load generator's report: {0}")]

@@ -11,18 +11,18 @@
 #![forbid(unsafe_code)]
 
 pub mod binaries;
-pub mod deadline;
+mod deadline;
 pub mod flood;
 pub mod floors;
-pub mod generator;
-pub mod measure;
+mod generator;
+mod measure;
 pub mod process;
 pub mod ratio;
 pub mod report;
 pub mod run;
 pub mod runner;
-pub mod scenario;
-pub mod subjects;
+mod scenario;
+mod subjects;
 mod traffic;
 mod valkey_benchmark;
-pub mod verdict;
+mod verdict;

@@ -118,11 +118,11 @@ pub enum Measure {
 }
 
 /// The figures of one turn.
-pub type Figures = BTreeMap<Measure, f64>;
+pub(crate) type Figures = BTreeMap<Measure, f64>;
 
 impl Measure {
     #[must_use]
-    pub const fn unit(self) -> &'static str {
+    pub(crate) const fn unit(self) -> &'static str {
         match self {
             Self::CpuPerRequest
             | Self::GeneratorCpuPerRequest
@@ -166,7 +166,7 @@ impl Measure {
 
     /// The name in scenario files and results.
     #[must_use]
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::CpuPerRequest => "cpu_per_request",
             Self::RequestsPerCpuSecond => "requests_per_cpu_second",
@@ -222,7 +222,7 @@ impl Measure {
 /// The figures of a turn of requests. `cpu` is the processor time of all servers. `refused` is the
 /// number of writes that they refused without an answer.
 #[must_use]
-pub fn of_requests(summary: &Summary, cpu: Duration, refused: f64) -> Figures {
+pub(crate) fn of_requests(summary: &Summary, cpu: Duration, refused: f64) -> Figures {
     let requests = summary.counts.completed as f64 - refused;
     let cpu_us = cpu.as_secs_f64() * 1e6;
     let latency = &summary.latency;
@@ -270,7 +270,7 @@ pub fn of_requests(summary: &Summary, cpu: Duration, refused: f64) -> Figures {
 
 /// The figures of a turn during which nodes came and went.
 #[must_use]
-pub fn of_churn(summary: &Summary) -> Figures {
+pub(crate) fn of_churn(summary: &Summary) -> Figures {
     let counts = &summary.counts;
     let lookups = summary.lookups() as f64;
     // A run that failed may not have read its values.
@@ -299,7 +299,7 @@ pub fn of_churn(summary: &Summary) -> Figures {
 
 /// The figures of a turn of the disk program.
 #[must_use]
-pub fn of_disk(outcome: &DiskOutcome) -> Figures {
+pub(crate) fn of_disk(outcome: &DiskOutcome) -> Figures {
     let records = outcome.records as f64;
     let mut figures = Figures::from([
         (Measure::CpuPerRequest, outcome.cpu_s * 1e6 / records),
@@ -318,7 +318,7 @@ pub fn of_disk(outcome: &DiskOutcome) -> Figures {
 /// The figures of a restart. The node was ready after `start`. Its recovery took `recovery` and
 /// read `records` records in `bytes` bytes.
 #[must_use]
-pub fn of_restart(start: Duration, recovery: Duration, records: f64, bytes: f64) -> Figures {
+pub(crate) fn of_restart(start: Duration, recovery: Duration, records: f64, bytes: f64) -> Figures {
     let seconds = recovery.as_secs_f64();
     Figures::from([
         (Measure::StartSeconds, start.as_secs_f64()),
@@ -329,7 +329,7 @@ pub fn of_restart(start: Duration, recovery: Duration, records: f64, bytes: f64)
 
 /// The figures of a turn without requests.
 #[must_use]
-pub fn of_idle(cpu: Duration, wall: Duration) -> Figures {
+pub(crate) fn of_idle(cpu: Duration, wall: Duration) -> Figures {
     let share = cpu.as_secs_f64() / wall.as_secs_f64() * 100.0;
     Figures::from([(Measure::ServerCpuShare, share)])
 }
@@ -337,7 +337,12 @@ pub fn of_idle(cpu: Duration, wall: Duration) -> Figures {
 /// The figures of a fill with `records` values of `value_bytes`. `resident` is the resident memory
 /// gained, `accounted` the memory that the node itself reports.
 #[must_use]
-pub fn of_fill(records: u64, value_bytes: u32, resident: f64, accounted: Option<f64>) -> Figures {
+pub(crate) fn of_fill(
+    records: u64,
+    value_bytes: u32,
+    resident: f64,
+    accounted: Option<f64>,
+) -> Figures {
     let own = f64::from(KEY_BYTES + value_bytes);
     let overhead = |bytes: f64| bytes / records as f64 - own;
     let mut figures = Figures::from([(Measure::ResidentOverhead, overhead(resident))]);
@@ -349,7 +354,7 @@ pub fn of_fill(records: u64, value_bytes: u32, resident: f64, accounted: Option<
 
 /// The percentiles of a latency. Rare ones are left out if there were too few requests for them.
 #[must_use]
-pub fn percentiles(latency: &Percentiles) -> Figures {
+pub(crate) fn percentiles(latency: &Percentiles) -> Figures {
     let mut figures = Figures::from([
         (Measure::P50, latency.p50_us),
         (Measure::P90, latency.p90_us),

@@ -17,7 +17,7 @@ use crate::deadline::{self, DeadlineError};
 
 /// A program with its arguments, ready to be started.
 #[derive(Clone, Debug)]
-pub struct Program {
+pub(crate) struct Program {
     path: PathBuf,
     args: Vec<OsString>,
     variables: Vec<(&'static str, String)>,
@@ -27,7 +27,7 @@ pub struct Program {
 
 impl Program {
     /// The program at `path`. A plain name is looked up in `PATH`.
-    pub fn new(path: impl Into<PathBuf>) -> Self {
+    pub(crate) fn new(path: impl Into<PathBuf>) -> Self {
         Self {
             path: path.into(),
             args: Vec::new(),
@@ -38,13 +38,13 @@ impl Program {
     }
 
     #[must_use]
-    pub fn arg(mut self, arg: impl Into<OsString>) -> Self {
+    pub(crate) fn arg(mut self, arg: impl Into<OsString>) -> Self {
         self.args.push(arg.into());
         self
     }
 
     #[must_use]
-    pub fn args<A: Into<OsString>>(mut self, args: impl IntoIterator<Item = A>) -> Self {
+    pub(crate) fn args<A: Into<OsString>>(mut self, args: impl IntoIterator<Item = A>) -> Self {
         self.args.extend(args.into_iter().map(Into::into));
         self
     }
@@ -57,21 +57,21 @@ impl Program {
 
     /// Sets the working folder.
     #[must_use]
-    pub fn folder(mut self, folder: impl Into<PathBuf>) -> Self {
+    pub(crate) fn folder(mut self, folder: impl Into<PathBuf>) -> Self {
         self.folder = Some(folder.into());
         self
     }
 
     /// Binds the program to one core; `None` lets the kernel choose.
     #[must_use]
-    pub fn on_core(mut self, core: Option<usize>) -> Self {
+    pub(crate) fn on_core(mut self, core: Option<usize>) -> Self {
         self.core = core;
         self
     }
 
     /// The command line, for reports.
     #[must_use]
-    pub fn line(&self) -> String {
+    pub(crate) fn line(&self) -> String {
         let name = self.path.file_name().unwrap_or(self.path.as_os_str());
         let words = std::iter::once(name).chain(self.args.iter().map(OsString::as_os_str));
         let words: Vec<_> = words.map(|word| word.to_string_lossy()).collect();
@@ -79,7 +79,7 @@ impl Program {
     }
 
     /// Starts the program. Its output goes to `NAME.out` and `NAME.err` in `output`.
-    pub fn spawn(&self, output: &Path, name: &str) -> Result<Process, ProcessError> {
+    pub(crate) fn spawn(&self, output: &Path, name: &str) -> Result<Process, ProcessError> {
         let fail = |source| ProcessError::Start {
             program: self.line(),
             source,
@@ -97,7 +97,7 @@ impl Program {
 
     /// Runs the program to its end and returns its standard output. Fails unless it exits with
     /// success.
-    pub fn capture(&self) -> Result<String, ProcessError> {
+    pub(crate) fn capture(&self) -> Result<String, ProcessError> {
         let mut command = Command::new(&self.path);
         command
             .args(&self.args)
@@ -127,13 +127,13 @@ pub struct Process(harness::process::Process);
 
 impl Process {
     #[must_use]
-    pub fn pid(&self) -> u32 {
+    pub(crate) fn pid(&self) -> u32 {
         self.0.pid()
     }
 
     /// The standard output so far.
     #[must_use]
-    pub fn stdout(&self) -> String {
+    pub(crate) fn stdout(&self) -> String {
         self.0.stdout()
     }
 
@@ -142,13 +142,13 @@ impl Process {
     }
 
     /// Removes the output files, once everything needed has been read.
-    pub fn discard_output(&self) {
+    pub(crate) fn discard_output(&self) {
         self.0.discard_output();
     }
 
     /// Waits until `probe` finds something in the standard output. Fails if the process ends before
     /// that or `within` is over.
-    pub fn wait_for<T>(
+    pub(crate) fn wait_for<T>(
         &mut self,
         what: &str,
         within: Duration,
@@ -168,7 +168,7 @@ impl Process {
     }
 
     /// Waits for the end of the process, which must be a success.
-    pub fn finish(&mut self, within: Duration) -> Result<(), ProcessError> {
+    pub(crate) fn finish(&mut self, within: Duration) -> Result<(), ProcessError> {
         let status = self.wait_end(within)?;
         if status.success() {
             Ok(())
@@ -178,12 +178,12 @@ impl Process {
     }
 
     /// Waits for the end of the process, whether a success or not.
-    pub fn end(&mut self, within: Duration) -> Result<(), ProcessError> {
+    pub(crate) fn end(&mut self, within: Duration) -> Result<(), ProcessError> {
         self.wait_end(within).map(drop)
     }
 
     /// Sends SIGTERM and waits for the end of the process, which must be a success.
-    pub fn stop(mut self, within: Duration) -> Result<(), ProcessError> {
+    pub(crate) fn stop(mut self, within: Duration) -> Result<(), ProcessError> {
         if self.0.status().is_none() {
             self.0.signal(Signal::TERM);
         }
@@ -223,7 +223,7 @@ impl Process {
 
 /// Sends SIGKILL to a process that was started by a child of this one and whose pid the child
 /// printed.
-pub fn kill_told(pid: u32) -> io::Result<()> {
+pub(crate) fn kill_told(pid: u32) -> io::Result<()> {
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
     let pid = pid.ok_or(io::ErrorKind::InvalidInput)?;
     Ok(kill_process(pid, Signal::KILL)?)
@@ -231,14 +231,14 @@ pub fn kill_told(pid: u32) -> io::Result<()> {
 
 /// Whether `PATH` has a program of this name.
 #[must_use]
-pub fn is_installed(name: &str) -> bool {
+pub(crate) fn is_installed(name: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).any(|folder| folder.join(name).is_file())
 }
 
 /// Starts a process that removes `folder` when this process ends, however it ends. Ctrl-C leaves
 /// this process no time to do that itself.
-pub fn clean_up_after(bench: &Path, folder: &Path) -> io::Result<()> {
+pub(crate) fn clean_up_after(bench: &Path, folder: &Path) -> io::Result<()> {
     use std::os::unix::process::CommandExt;
 
     let mut cleaner = Command::new(bench);
@@ -254,7 +254,7 @@ pub fn clean_up_after(bench: &Path, folder: &Path) -> io::Result<()> {
 }
 
 /// The command `clean`: waits for the end of its input, then removes `folder` unless it contains
-/// [`KEEP_FILE`].
+/// `KEEP_FILE`.
 pub fn clean(folder: &Path) {
     let _ = io::copy(&mut io::stdin(), &mut io::sink());
     let end = Instant::now() + CLEAN_LIMIT;
@@ -271,7 +271,7 @@ pub fn clean(folder: &Path) {
 pub const CLEANER: &str = "clean";
 
 /// A work folder with a file of this name is not removed.
-pub const KEEP_FILE: &str = "keep";
+pub(crate) const KEEP_FILE: &str = "keep";
 
 const CLEAN_LIMIT: Duration = Duration::from_secs(5);
 const CLEAN_PAUSE: Duration = Duration::from_millis(50);

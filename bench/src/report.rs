@@ -2,15 +2,15 @@
 //! writes the files of a result.
 
 pub(crate) mod costs;
-pub mod goal_bars;
+mod goal_bars;
 pub(crate) mod histograms;
-pub mod html;
+pub(crate) mod html;
 mod opening;
 mod paper;
 mod records;
 pub mod result;
 pub mod story;
-pub mod table;
+mod table;
 pub mod terminal;
 mod unit;
 

@@ -3,20 +3,20 @@
 mod benchmarked;
 mod clients;
 pub(crate) mod etcd;
-pub mod failover;
-pub mod forecast;
-pub mod log_watch;
+pub(crate) mod failover;
+mod forecast;
+pub(crate) mod log_watch;
 mod meter;
 pub mod overlays;
 mod round;
 pub mod smoke;
 mod span;
-pub mod stall;
-pub mod steps;
-pub mod turn;
+mod stall;
+mod steps;
+mod turn;
 mod volume_writes;
 mod wakes;
-pub mod watch;
+mod watch;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -153,11 +153,7 @@ fn plan(name: &str, options: &RunOptions, rounds: &mut Rounds) -> Result<Plan> {
 /// Creates a folder for private keys, data and logs of processes; dropping it removes it. It lies
 /// in the build's target folder, because that is on a disk and a temporary folder often is not.
 /// An installed `bench` has no target folder and uses `results`, the parent of its result.
-pub(crate) fn work_folder(
-    binaries: &Binaries,
-    results: &Path,
-    prefix: &str,
-) -> Result<tempfile::TempDir> {
+fn work_folder(binaries: &Binaries, results: &Path, prefix: &str) -> Result<tempfile::TempDir> {
     let parent = match binaries.target() {
         Some(target) => target.join("bench-work"),
         None => std::path::absolute(results)?,

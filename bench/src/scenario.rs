@@ -121,11 +121,11 @@ pub(crate) mod built_in;
 mod load;
 mod only;
 
-pub use load::{Confirm, Distribution, GeneratorKind, Load, LoadKind, Protocol, Through};
+pub(crate) use load::{Confirm, Distribution, GeneratorKind, Load, LoadKind, Protocol, Through};
 
 #[derive(Clone, PartialEq, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Scenario {
+pub(crate) struct Scenario {
     /// Also part of the result folder's name.
     pub name: String,
     /// The purpose of the scenario in one sentence.
@@ -158,7 +158,7 @@ pub struct Scenario {
 /// The server, ring or disk that is measured.
 #[derive(Clone, PartialEq, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Subject {
+pub(crate) struct Subject {
     pub name: String,
     pub kind: SubjectKind,
     /// Only the subjects of one group run at the same time.
@@ -234,7 +234,7 @@ enum VolumeKind {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum SubjectKind {
+pub(crate) enum SubjectKind {
     /// A bare echo server, the floor that nodes are compared with.
     Echo,
     /// A server that only writes PUTs of the DHT API to the disk and answers their GETs: the floor
@@ -260,7 +260,7 @@ pub enum SubjectKind {
 impl SubjectKind {
     /// Whether the subject keeps values for later reads.
     #[must_use]
-    pub const fn has_store(self) -> bool {
+    pub(crate) const fn has_store(self) -> bool {
         matches!(
             self,
             Self::Ring | Self::Redis | Self::Valkey | Self::Memcached
@@ -271,7 +271,7 @@ impl SubjectKind {
 /// A bound on a figure, or on the ratio of two.
 #[derive(Clone, PartialEq, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Goal {
+pub(crate) struct Goal {
     pub name: String,
     pub measure: Measure,
     /// Where the measure is taken.
@@ -285,7 +285,7 @@ pub struct Goal {
 impl Goal {
     /// The bound; `None` if the goal only shows its figure.
     #[must_use]
-    pub fn bound(&self) -> Option<Bound> {
+    pub(crate) fn bound(&self) -> Option<Bound> {
         let at_most = self.at_most.map(Bound::AtMost);
         at_most.or(self.at_least.map(Bound::AtLeast))
     }
@@ -346,7 +346,7 @@ impl From<Cell> for String {
 
 impl Scenario {
     /// Parses and checks the text of a scenario file.
-    pub fn parse(text: &str) -> Result<Self, ScenarioError> {
+    pub(crate) fn parse(text: &str) -> Result<Self, ScenarioError> {
         let mut scenario: Self = toml::from_str(text)?;
         scenario.spread_goals();
         scenario.check()?;
@@ -365,7 +365,7 @@ impl Scenario {
     }
 
     /// The subjects that take turns at `load`.
-    pub fn subjects_of<'a>(&'a self, load: &'a Load) -> impl Iterator<Item = &'a Subject> {
+    pub(crate) fn subjects_of<'a>(&'a self, load: &'a Load) -> impl Iterator<Item = &'a Subject> {
         let all = load.subjects.is_empty();
         let named = move |subject: &&Subject| all || load.subjects.contains(&subject.name);
         self.subject.iter().filter(named)
@@ -478,7 +478,7 @@ impl Scenario {
 
 /// Why a scenario file cannot be used: a mistake of the operator.
 #[derive(Debug, thiserror::Error)]
-pub enum ScenarioError {
+pub(crate) enum ScenarioError {
     #[error(transparent)]
     Schema(#[from] toml::de::Error),
     #[error("there is no {kind} called `{name}`")]

@@ -1,11 +1,11 @@
 //! The servers that a scenario measures.
 
-pub mod admin;
+pub(crate) mod admin;
 pub(crate) mod etcd;
 pub(crate) mod login;
-pub mod ring;
-pub mod rival;
-pub mod subject;
+pub(crate) mod ring;
+pub(crate) mod rival;
+pub(crate) mod subject;
 pub(crate) mod valkey;
 pub(crate) mod volumes;
 

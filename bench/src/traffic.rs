@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// The servers of a store, and the values that they must have.
-pub struct Traffic {
+pub(crate) struct Traffic {
     api: Api,
     addresses: Vec<SocketAddr>,
     pids: Vec<u32>,
@@ -31,27 +31,27 @@ pub struct Traffic {
 }
 
 #[derive(Clone, Copy)]
-pub enum Api {
+pub(crate) enum Api {
     Resp,
     Grpc,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Operation {
+pub(crate) enum Operation {
     Write,
     ConfirmedRead,
     LocalRead,
 }
 
 #[derive(Clone, Copy)]
-pub struct Shape {
+pub(crate) struct Shape {
     pub connections: usize,
     /// The requests that a connection sends together. It sends the next ones when all are answered.
     pub depth: usize,
 }
 
-pub struct Turn {
-    pub latencies_ns: Histogram<u64>,
+pub(crate) struct Turn {
+    pub(crate) latencies_ns: Histogram<u64>,
     pub elapsed: Duration,
     /// The processor time of all servers.
     pub cpu: Duration,
@@ -70,7 +70,7 @@ enum Connection {
 
 impl Traffic {
     /// Writes every key of the servers with these addresses and process ids.
-    pub fn fill(api: Api, addresses: Vec<SocketAddr>, pids: Vec<u32>) -> Result<Self> {
+    pub(crate) fn fill(api: Api, addresses: Vec<SocketAddr>, pids: Vec<u32>) -> Result<Self> {
         let mut traffic = Self {
             api,
             addresses,
@@ -86,7 +86,12 @@ impl Traffic {
     }
 
     /// Fails at an error, at a wrong value, and if an answer does not come.
-    pub fn turn(&mut self, operation: Operation, shape: Shape, length: Duration) -> Result<Turn> {
+    pub(crate) fn turn(
+        &mut self,
+        operation: Operation,
+        shape: Shape,
+        length: Duration,
+    ) -> Result<Turn> {
         self.run(operation, shape, &|_, elapsed| elapsed >= length)
     }
 

@@ -16,7 +16,7 @@ pub enum Bound {
 impl Bound {
     /// Judges `figure`, the median of all rounds.
     #[must_use]
-    pub fn judge(self, figure: f64) -> Verdict {
+    pub(crate) fn judge(self, figure: f64) -> Verdict {
         let (missing, limit) = match self {
             Self::AtMost(limit) => (figure - limit, limit),
             Self::AtLeast(limit) => (limit - figure, limit),
@@ -37,7 +37,7 @@ impl Bound {
 
     /// `figure` relative to the bound. Above 1 the goal is missed.
     #[must_use]
-    pub fn distance(self, figure: f64) -> f64 {
+    pub(crate) fn distance(self, figure: f64) -> f64 {
         let distance = match self {
             Self::AtMost(limit) => figure / limit,
             Self::AtLeast(limit) => limit / figure,

@@ -21,7 +21,7 @@ use tokio::time::{self, MissedTickBehavior};
 use super::{Kind, Outcome, client_hello};
 
 /// Keeps `connections` connections open for `length`. Calls `ready` when each has been tried.
-pub fn keep(
+pub(crate) fn keep(
     kind: Kind,
     targets: &[SocketAddr],
     connections: u32,
@@ -214,8 +214,8 @@ fn requests() -> Vec<u8> {
 }
 
 /// Number of requested keys, and a data seed that makes them differ from the keys of calm clients.
-pub const KEYS: u64 = 64;
-pub const DATA_SEED: u64 = 666;
+pub(crate) const KEYS: u64 = 64;
+pub(crate) const DATA_SEED: u64 = 666;
 
 /// 64 rounds of 64 keys are 4,096 requests in one write.
 const ROUNDS: usize = 64;

@@ -37,24 +37,24 @@ pub struct DiskWork {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct DiskOutcome {
     /// Batches that became durable.
-    pub commits: u64,
+    pub(crate) commits: u64,
     /// Records in these batches.
     pub records: u64,
     /// Size of a batch on the disk.
-    pub batch_bytes: u64,
-    pub wall_s: f64,
-    pub records_per_s: f64,
-    pub commits_per_s: f64,
+    pub(crate) batch_bytes: u64,
+    pub(crate) wall_s: f64,
+    pub(crate) records_per_s: f64,
+    pub(crate) commits_per_s: f64,
     /// Median time of a write.
-    pub p50_us: f64,
+    pub(crate) p50_us: f64,
     /// 99th percentile of the time of a write.
-    pub p99_us: f64,
+    pub(crate) p99_us: f64,
     /// Processor time of this process, user and system.
-    pub cpu_s: f64,
+    pub(crate) cpu_s: f64,
     /// Whether the writes bypassed the page cache. A file system may refuse that.
-    pub is_direct: bool,
+    pub(crate) is_direct: bool,
     /// Whether the writes went through io_uring. Otherwise they do not overlap.
-    pub is_uring: bool,
+    is_uring: bool,
 }
 
 pub fn run(work: &DiskWork) -> io::Result<DiskOutcome> {

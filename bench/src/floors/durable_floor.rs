@@ -29,10 +29,10 @@ use crate::floors::floor_log::{FloorLog, Totals};
 pub struct Tuning {
     /// Records that a batch waits for, unless the disk has nothing to do
     #[arg(long, default_value_t = 0)]
-    pub batch_min: u64,
+    batch_min: u64,
     /// Never sleep while a client is connected
     #[arg(long, default_value_t = false, action = clap::ArgAction::Set)]
-    pub busy_poll: bool,
+    busy_poll: bool,
 }
 
 /// Serves until the process is stopped. The segments of its log are in `folder`. `ready` gets the
@@ -224,7 +224,7 @@ const PUT_OPTIONS_BYTES: usize = 4;
 const KEY_BYTES: usize = 32;
 
 /// The longest value that a load of this server may have.
-pub const VALUE_BYTES_MAX: u32 = 8 * 1024;
+pub(crate) const VALUE_BYTES_MAX: u32 = 8 * 1024;
 
 /// Such a value with its key and its framing.
 const REQUEST_BYTES_MAX: usize = VALUE_BYTES_MAX as usize + 128;

@@ -33,10 +33,10 @@ pub struct Work {
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Outcome {
     /// Frames that the server returned.
-    pub completed: u64,
-    pub wall_s: f64,
+    pub(crate) completed: u64,
+    pub(crate) wall_s: f64,
     /// Processor time of this process for each frame.
-    pub cpu_per_request_us: f64,
+    pub(crate) cpu_per_request_us: f64,
 }
 
 pub fn run(work: Work) -> io::Result<Outcome> {

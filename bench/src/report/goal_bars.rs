@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 /// Draws one bar for each goal. A goal is its name and its figure relative to the bound: above 1 it
 /// is missed.
 #[must_use]
-pub fn draw<'a>(goals: impl IntoIterator<Item = (&'a str, f64)>) -> String {
+pub(crate) fn draw<'a>(goals: impl IntoIterator<Item = (&'a str, f64)>) -> String {
     let (mut bars, mut height) = (String::new(), 40);
     for (row, (name, distance)) in goals.into_iter().enumerate() {
         let y = ROW * row + 30;

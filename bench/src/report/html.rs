@@ -19,7 +19,7 @@ use crate::report::result::ResultFile;
 ///
 /// # Errors
 /// If a file is damaged, or a plot cannot be drawn.
-pub fn render(result: &ResultFile, turns: &Path) -> Result<String> {
+pub(crate) fn render(result: &ResultFile, turns: &Path) -> Result<String> {
     page(
         result,
         &Records::read(turns)?,

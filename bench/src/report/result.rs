@@ -27,7 +27,7 @@ use crate::verdict::{Bound, Verdict};
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct ResultFile {
     /// [`SCHEMA`] of the program that wrote the file.
-    pub schema: u32,
+    pub(crate) schema: u32,
     /// Name of the scenario.
     pub name: String,
     /// The purpose of the scenario.
@@ -35,25 +35,25 @@ pub struct ResultFile {
     /// The command line that produced the result.
     pub command: String,
     /// Start time in UTC.
-    pub started: String,
+    pub(crate) started: String,
     /// Revision of the sources.
-    pub revision: Revision,
+    pub(crate) revision: Revision,
     /// Folder of the measured `chordite`; `None` for the plain build of that revision.
     #[serde(default)]
     pub build: Option<PathBuf>,
-    pub machine: Machine,
+    pub(crate) machine: Machine,
     /// Every measure of every cell.
-    pub measurements: Vec<Measurement>,
+    pub(crate) measurements: Vec<Measurement>,
     pub goals: Vec<GoalOutcome>,
     /// Warnings about single turns.
     #[serde(default)]
-    pub notes: Vec<Note>,
+    pub(crate) notes: Vec<Note>,
     /// One line for each subject: settings, fsync, and the file system of the data.
     #[serde(default)]
     pub subjects: Vec<String>,
     /// The subjects and loads that were left out on this machine, each with its reason.
     #[serde(default)]
-    pub skipped: Vec<String>,
+    pub(crate) skipped: Vec<String>,
     #[serde(default)]
     pub hops: Vec<CellHops>,
     /// They have a file of their own.
@@ -70,7 +70,7 @@ pub struct CellHops {
 
 /// A reason not to trust the figures of one turn.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Note {
+pub(crate) struct Note {
     pub cell: Cell,
     /// Number of the turn of this cell, from 1.
     pub round: u32,
@@ -79,7 +79,7 @@ pub struct Note {
 
 /// One measure of one cell over all rounds.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Measurement {
+pub(crate) struct Measurement {
     pub cell: Cell,
     pub name: Measure,
     pub unit: String,
@@ -87,7 +87,7 @@ pub struct Measurement {
     pub value: Spread,
     /// Whether `value` has the percentile of the merged histogram in place of the median.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_merged: bool,
+    pub(crate) is_merged: bool,
     /// One figure for each round.
     pub rounds: Vec<f64>,
 }
@@ -112,7 +112,7 @@ pub struct GoalOutcome {
 
 /// Collects the figures of all rounds by cell.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Rounds {
+pub(crate) struct Rounds {
     cells: BTreeMap<Cell, BTreeMap<Measure, Vec<f64>>>,
     /// Measures that were only a lower bound in some round. They count as not measured.
     lower_bounds: BTreeSet<(Cell, Measure)>,
@@ -124,7 +124,7 @@ pub struct Rounds {
 }
 
 impl Rounds {
-    pub fn add(&mut self, cell: &Cell, figures: &Figures) {
+    pub(crate) fn add(&mut self, cell: &Cell, figures: &Figures) {
         let measures = self.cells.entry(cell.clone()).or_default();
         for (measure, figure) in figures {
             measures.entry(*measure).or_default().push(*figure);
@@ -151,25 +151,25 @@ impl Rounds {
         }
     }
 
-    pub fn note(&mut self, cell: &Cell, round: u32, text: String) {
+    pub(crate) fn note(&mut self, cell: &Cell, round: u32, text: String) {
         let cell = cell.clone();
         self.notes.push(Note { cell, round, text });
     }
 
     /// Adds the line that describes a subject, unless it is there already.
-    pub fn describe(&mut self, line: &str) {
+    pub(crate) fn describe(&mut self, line: &str) {
         if !self.subjects.iter().any(|known| known == line) {
             self.subjects.push(line.to_owned());
         }
     }
 
     /// Records why the subject `name` is left out.
-    pub fn skip(&mut self, name: &str, reason: String) {
+    pub(crate) fn skip(&mut self, name: &str, reason: String) {
         self.skipped.insert(name.to_owned(), reason);
     }
 
     #[must_use]
-    pub fn is_skipped(&self, name: &str) -> bool {
+    pub(crate) fn is_skipped(&self, name: &str) -> bool {
         self.skipped.contains_key(name)
     }
 
@@ -185,14 +185,14 @@ impl Rounds {
 
     /// The reasons for all subjects and loads that are left out.
     #[must_use]
-    pub fn skipped(&self) -> Vec<String> {
+    pub(crate) fn skipped(&self) -> Vec<String> {
         let reasons = self.skipped.values().chain(self.skipped_loads.values());
         reasons.cloned().collect()
     }
 
     /// All figures of one measure of one cell, in the order of the rounds.
     #[must_use]
-    pub fn of(&self, cell: &Cell, measure: Measure) -> &[f64] {
+    pub(crate) fn of(&self, cell: &Cell, measure: Measure) -> &[f64] {
         let measures = self.cells.get(cell);
         let figures = measures.and_then(|measures| measures.get(&measure));
         let is_exact = !self.lower_bounds.contains(&(cell.clone(), measure));
@@ -200,7 +200,7 @@ impl Rounds {
     }
 
     #[must_use]
-    pub fn measurements(&self) -> Vec<Measurement> {
+    pub(crate) fn measurements(&self) -> Vec<Measurement> {
         let mut measurements = Vec::new();
         for (cell, measures) in &self.cells {
             for (name, rounds) in measures {
@@ -221,7 +221,7 @@ impl Rounds {
 
     /// Compares the figures with the bound of `goal`.
     #[must_use]
-    pub fn judge(&self, goal: &Goal) -> GoalOutcome {
+    pub(crate) fn judge(&self, goal: &Goal) -> GoalOutcome {
         let figures = self.of(&goal.of, goal.measure);
         let (value, unit) = match &goal.over {
             None => (Spread::of(figures), goal.measure.unit()),
@@ -284,7 +284,7 @@ impl ResultFile {
         })
     }
 
-    /// Reads the result in `folder`. Any schema other than [`SCHEMA`] is an error.
+    /// Reads the result in `folder`. Any schema other than `SCHEMA` is an error.
     pub fn read(folder: &Path) -> Result<Self> {
         let path = folder.join(RESULT_FILE);
         let mut result: Self = read_json(&path)?;
@@ -306,7 +306,7 @@ impl ResultFile {
         Ok(result)
     }
 
-    pub fn write(&self, folder: &Path) -> Result<()> {
+    pub(crate) fn write(&self, folder: &Path) -> Result<()> {
         let mut text = serde_json::to_vec_pretty(self)?;
         text.push(b'\n');
         fs::write(folder.join(RESULT_FILE), text)?;
@@ -357,10 +357,10 @@ fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T> {
 }
 
 /// Version of the schema that this build writes.
-pub const SCHEMA: u32 = 1;
+pub(crate) const SCHEMA: u32 = 1;
 
 /// File name of the figures in the folder of a result.
-pub const RESULT_FILE: &str = "result.json";
+const RESULT_FILE: &str = "result.json";
 
 #[cfg(test)]
 mod tests {

@@ -13,14 +13,14 @@ pub struct Table {
 
 impl Table {
     #[must_use]
-    pub fn new(head: &[&str]) -> Self {
+    pub(crate) fn new(head: &[&str]) -> Self {
         Self {
             rows: vec![head.iter().map(ToString::to_string).collect()],
         }
     }
 
     /// Adds a row. Bars in the text are escaped, missing cells stay empty.
-    pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
+    pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
         let mut row = Vec::from_iter(cells);
         row.resize(self.rows[0].len(), String::new());
         self.rows.push(row);
@@ -28,7 +28,7 @@ impl Table {
 
     /// Whether there are no rows below the head.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.rows.len() == 1
     }
 }
@@ -41,7 +41,7 @@ impl fmt::Display for Table {
 
 /// A figure with about three significant digits: `0.0123`, `4.57`, `45.7`, `457`, `45700`.
 #[must_use]
-pub fn figure(value: f64) -> String {
+pub(crate) fn figure(value: f64) -> String {
     match value.abs() {
         size if size == 0.0 || size >= 100.0 => format!("{value:.0}"),
         size if size >= 10.0 => format!("{value:.1}"),

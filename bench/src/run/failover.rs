@@ -29,7 +29,7 @@ use crate::report;
 use crate::report::result::{ResultFile, Rounds};
 use crate::scenario::Goal;
 
-pub const NAME: &str = "failover";
+pub(crate) const NAME: &str = "failover";
 
 /// Returns the result and the folder that holds it.
 pub(super) fn run(options: &RunOptions) -> Result<(ResultFile, PathBuf)> {

@@ -22,17 +22,17 @@ use crate::subjects::ring::Ring;
 
 /// The hops that `sim hops` predicts for cold lookups in a ring.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Forecast {
+pub(crate) struct Forecast {
     /// Mean number of nodes contacted. The owner counts, the gateway does not.
-    pub rpcs_mean: f64,
+    pub(crate) rpcs_mean: f64,
     /// The share of lookups with each number of hops.
-    pub rpcs: Vec<HopShare>,
+    pub(crate) rpcs: Vec<HopShare>,
     /// The pointers of every member once the ring has settled.
     pub members: Vec<Settled>,
 }
 
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
-pub struct HopShare {
+pub(crate) struct HopShare {
     pub hops: u64,
     /// From 0 to 1.
     pub share: f64,
@@ -40,18 +40,18 @@ pub struct HopShare {
 
 /// The settled pointers of one member, as ids.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Settled {
+pub(crate) struct Settled {
     pub node: String,
     /// Index among the virtual nodes of `node`.
-    pub vnode: u16,
-    pub predecessor: Option<String>,
+    pub(crate) vnode: u16,
+    predecessor: Option<String>,
     pub successors: Vec<String>,
-    pub fingers: Vec<String>,
+    fingers: Vec<String>,
 }
 
 impl Forecast {
     /// Asks the simulator for a prediction for `ring`.
-    pub fn of(binaries: &Binaries, ring: &Ring) -> Result<Self, ForecastError> {
+    pub(crate) fn of(binaries: &Binaries, ring: &Ring) -> Result<Self, ForecastError> {
         let names: Vec<&str> = ring.nodes().iter().map(|node| node.p2p.as_str()).collect();
         let mut sim = Program::new(&binaries.sim)
             .args(["hops", "--names"])
@@ -72,7 +72,7 @@ impl Forecast {
     }
 
     /// Waits until all members of `ring` have the predicted pointers.
-    pub fn await_settled(&self, ring: &Ring) -> Result<(), ForecastError> {
+    pub(crate) fn await_settled(&self, ring: &Ring) -> Result<(), ForecastError> {
         let mut open: BTreeSet<usize> = (0..ring.nodes().len()).collect();
         let within = SETTLE_WITHIN;
         deadline::wait_until("settled fingers on every node", within, || {
@@ -92,7 +92,7 @@ impl Forecast {
 
     /// Compares the cold lookups of a turn with the prediction.
     #[must_use]
-    pub fn figures(&self, summary: &Summary) -> Figures {
+    pub(crate) fn figures(&self, summary: &Summary) -> Figures {
         let mut seen: BTreeMap<u64, f64> = BTreeMap::new();
         let cold = summary.hops.iter().filter(|way| way.way == COLD);
         for bar in cold.flat_map(|way| &way.rpcs) {
@@ -135,7 +135,7 @@ impl Forecast {
 
 /// Why a ring cannot be compared with a prediction.
 #[derive(Debug, thiserror::Error)]
-pub enum ForecastError {
+pub(crate) enum ForecastError {
     #[error("sim hops: {0}")]
     Process(#[from] ProcessError),
     #[error("sim hops: {0}")]

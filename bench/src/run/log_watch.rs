@@ -15,7 +15,7 @@ use crate::subjects::admin;
 
 /// The counters of all logs at one moment.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
-pub struct LogCounters {
+pub(crate) struct LogCounters {
     batches: f64,
     records: f64,
     batch_bytes: f64,
@@ -24,7 +24,7 @@ pub struct LogCounters {
 
 impl LogCounters {
     /// The sums over the nodes at `admins`; `None` if no node keeps a log.
-    pub fn read(admins: &[SocketAddr]) -> io::Result<Option<Self>> {
+    pub(crate) fn read(admins: &[SocketAddr]) -> io::Result<Option<Self>> {
         let mut sums = None;
         for admin in admins {
             let text = admin::fetch(*admin, "/metrics")?;
@@ -52,7 +52,7 @@ impl LogCounters {
 
     /// The figures of a turn that began at `before` and lasted `seconds`.
     #[must_use]
-    pub fn figures_since(&self, before: &Self, seconds: f64) -> Figures {
+    pub(crate) fn figures_since(&self, before: &Self, seconds: f64) -> Figures {
         let batches = self.batches - before.batches;
         let bytes = self.batch_bytes - before.batch_bytes;
         let moved = self.moved_bytes - before.moved_bytes;
@@ -71,7 +71,7 @@ impl LogCounters {
 
 /// Watches the largest ratio of a log, less two segments, to its live records.
 #[must_use]
-pub fn watch_space(admins: Vec<SocketAddr>) -> Watch<Option<f64>> {
+pub(crate) fn watch_space(admins: Vec<SocketAddr>) -> Watch<Option<f64>> {
     Watch::start(admins, |largest, _, metrics| {
         *largest = ratio(metrics).into_iter().chain(*largest).reduce(f64::max);
     })

@@ -291,7 +291,7 @@ impl<'a> Round<'a> {
         self.plan
             .benchmarked
             .contains(&load.name)
-            .then(|| Benchmarked {
+            .then_some(Benchmarked {
                 scenario: &self.plan.scenario,
                 running,
                 load,

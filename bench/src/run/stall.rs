@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 /// Threads that run for a moment every millisecond. If none of them could run for a while, the
 /// machine stood still. They end when this is dropped.
 #[derive(Debug)]
-pub struct StallWatch(Arc<Beats>);
+pub(crate) struct StallWatch(Arc<Beats>);
 
 #[derive(Debug)]
 struct Beats {
@@ -24,7 +24,7 @@ struct Beats {
 
 impl StallWatch {
     #[must_use]
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let beats = Arc::new(Beats {
             start: Instant::now(),
             last_us: AtomicU64::new(0),
@@ -39,7 +39,7 @@ impl StallWatch {
 
     /// The share of the time since the start in which the machine stood still.
     #[must_use]
-    pub fn share(&self) -> f64 {
+    pub(crate) fn share(&self) -> f64 {
         let stalled = Duration::from_micros(self.0.stalled_us.load(Ordering::Relaxed));
         stalled.as_secs_f64() / self.0.start.elapsed().as_secs_f64()
     }

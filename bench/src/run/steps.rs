@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use indicatif::{ProgressBar, ProgressStyle};
 
 #[derive(Debug)]
-pub struct Steps {
+pub(crate) struct Steps {
     bar: ProgressBar,
     plain: bool,
     start: Instant,
@@ -15,7 +15,7 @@ pub struct Steps {
 
 impl Steps {
     #[must_use]
-    pub fn new(total: u64) -> Self {
+    pub(crate) fn new(total: u64) -> Self {
         let bar = ProgressBar::new(total);
         if let Ok(style) = ProgressStyle::with_template(TEMPLATE) {
             bar.set_style(style);
@@ -29,7 +29,7 @@ impl Steps {
     }
 
     /// Starts the next step and shows `what` it does.
-    pub fn next(&self, what: impl Into<String>) {
+    pub(crate) fn next(&self, what: impl Into<String>) {
         let what = what.into();
         if self.plain {
             let after = self.start.elapsed().as_secs_f64();
@@ -40,7 +40,7 @@ impl Steps {
     }
 
     /// Prints text between the steps, on standard output.
-    pub fn print(&self, text: &str) {
+    pub(crate) fn print(&self, text: &str) {
         self.bar.suspend(|| print!("{text}"));
     }
 }

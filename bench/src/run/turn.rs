@@ -34,14 +34,14 @@ mod restarted;
 
 /// The inputs that all turns of a scenario share.
 #[derive(Debug)]
-pub struct Turns<'a> {
+pub(crate) struct Turns<'a> {
     pub binaries: &'a Binaries,
     pub scenario: &'a Scenario,
 }
 
 /// The result of a turn.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Findings {
+pub(crate) struct Findings {
     pub figures: Figures,
     /// Reasons not to trust the figures, for instance that the generator limited an open loop.
     pub limits: Vec<String>,
@@ -70,7 +70,7 @@ impl From<Figures> for Findings {
 impl Turns<'_> {
     /// Lets `running` take its turn at `load`. The generator's files go to `folder`. Fails if a
     /// value is wrong or a request is not answered.
-    pub fn take(
+    pub(crate) fn take(
         &self,
         running: &mut Running,
         load: &Load,
@@ -111,7 +111,7 @@ impl Turns<'_> {
     }
 
     /// Writes every key of `load` once, so that reads in later turns find them.
-    pub fn preload(&self, running: &Running, load: &Load, folder: &Path) -> Result<()> {
+    pub(crate) fn preload(&self, running: &Running, load: &Load, folder: &Path) -> Result<()> {
         let mut run = self.run(running, load, Given::default())?;
         run.preload = true;
         run.warmup = Duration::ZERO;
@@ -309,7 +309,7 @@ impl Turns<'_> {
 
 /// Inputs that depend on the turns before this one.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
-pub struct Given {
+pub(crate) struct Given {
     /// Number of the turn within the scenario.
     pub turn: u64,
     /// Requests a second of an open loop.

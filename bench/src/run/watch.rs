@@ -10,7 +10,7 @@ use crate::subjects::admin;
 
 /// A thread that reads the metrics until it is stopped.
 #[derive(Debug)]
-pub struct Watch<T> {
+pub(crate) struct Watch<T> {
     stop: Sender<()>,
     thread: JoinHandle<io::Result<T>>,
 }
@@ -18,7 +18,7 @@ pub struct Watch<T> {
 impl<T: Default + Send + 'static> Watch<T> {
     /// Calls `look` with the finding so far, the number of a node and the text of its metrics.
     #[must_use]
-    pub fn start(
+    pub(crate) fn start(
         admins: Vec<SocketAddr>,
         mut look: impl FnMut(&mut T, usize, &str) + Send + 'static,
     ) -> Self {
@@ -38,7 +38,7 @@ impl<T: Default + Send + 'static> Watch<T> {
     }
 
     /// Stops the thread and returns what it has found.
-    pub fn stop(self) -> io::Result<T> {
+    pub(crate) fn stop(self) -> io::Result<T> {
         drop(self.stop);
         let ended = self.thread.join();
         ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))

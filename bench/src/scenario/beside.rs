@@ -12,7 +12,7 @@ use crate::measure::Measure;
 
 impl Scenario {
     /// Adds a twin to every ring, run by the programs in `build`, and goals that compare the two.
-    pub fn put_beside(&mut self, build: &Path) {
+    pub(crate) fn put_beside(&mut self, build: &Path) {
         let named = Vec::from_iter(self.absent_twins().cloned());
         for load in self
             .load

@@ -10,7 +10,7 @@ use crate::flood;
 
 #[derive(Clone, PartialEq, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Load {
+pub(crate) struct Load {
     pub name: String,
     #[serde(default)]
     pub kind: LoadKind,
@@ -130,14 +130,14 @@ impl Load {
     /// Whether the keys are written before the first turn. A load of lookups alone does not need
     /// that, because it asks for owners and not for values. INCR creates its counters.
     #[must_use]
-    pub fn is_preloaded(&self) -> bool {
+    pub(crate) fn is_preloaded(&self) -> bool {
         self.kind.is_preloaded() && self.lookups < 1.0 && !self.incr
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum LoadKind {
+pub(crate) enum LoadKind {
     /// Sends requests for the length of a turn.
     #[default]
     Requests,
@@ -167,7 +167,7 @@ impl LoadKind {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Distribution {
+pub(crate) enum Distribution {
     /// All keys are equally popular.
     #[default]
     Uniform,
@@ -180,7 +180,7 @@ pub enum Distribution {
 impl Distribution {
     /// The name in scenario files and on the generator's command line.
     #[must_use]
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
             Self::Zipf => "zipf",
@@ -191,7 +191,7 @@ impl Distribution {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum GeneratorKind {
+pub(crate) enum GeneratorKind {
     /// The load generator, `loadgen`.
     #[default]
     Loadgen,
@@ -201,7 +201,7 @@ pub enum GeneratorKind {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Protocol {
+pub(crate) enum Protocol {
     #[default]
     Dht,
     /// The native API over mutual TLS.
@@ -213,7 +213,7 @@ pub enum Protocol {
 /// How writes over the DHT API are confirmed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Confirm {
+pub(crate) enum Confirm {
     /// One read confirms all writes that are sent together. So reads are a small part of the cost.
     #[default]
     Turn,
@@ -224,7 +224,7 @@ pub enum Confirm {
 /// The nodes of a ring that receive the requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Through {
+pub(crate) enum Through {
     /// All nodes, round-robin.
     #[default]
     All,

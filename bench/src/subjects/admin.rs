@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 /// The body of `path` at `address`. Any status other than 200 is an error.
-pub fn fetch(address: SocketAddr, path: &str) -> io::Result<String> {
+pub(crate) fn fetch(address: SocketAddr, path: &str) -> io::Result<String> {
     ask(address, "GET", path, PATIENCE)
 }
 
@@ -29,7 +29,7 @@ pub(crate) fn ask(
 
 /// The share of the circle that each node owns, as pairs of `host:port` and share. `ring` is the
 /// text of `/ring`.
-pub fn shares(ring: &str) -> Result<Vec<(String, f64)>, serde_json::Error> {
+pub(crate) fn shares(ring: &str) -> Result<Vec<(String, f64)>, serde_json::Error> {
     let mut members: Vec<Member> = serde_json::from_str(ring)?;
     members.sort_by(|a, b| a.id.cmp(&b.id));
     let mut shares: Vec<(String, f64)> = Vec::new();

@@ -23,7 +23,7 @@ use crate::subjects::admin;
 use crate::subjects::volumes::Volumes;
 
 #[derive(Clone, Debug, Default)]
-pub struct RingOptions {
+pub(crate) struct RingOptions {
     /// Number of nodes.
     pub nodes: u16,
     /// Each node is alone in a ring of its own.
@@ -58,7 +58,7 @@ impl RingOptions {
 
 /// A running ring; dropping it kills it.
 #[derive(Debug)]
-pub struct Ring {
+pub(crate) struct Ring {
     /// `chordite dev`, or the single node itself after a restart.
     host: Process,
     restarts: u32,
@@ -74,10 +74,10 @@ pub struct Ring {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct RingNode {
+pub(crate) struct RingNode {
     pub pid: u32,
     /// Address of the DHT API.
-    pub api: String,
+    pub(crate) api: String,
     /// Name in the ring, which is also the address for other nodes and native clients.
     pub p2p: String,
     pub admin: SocketAddr,
@@ -89,7 +89,7 @@ pub struct RingNode {
 
 impl Ring {
     /// Starts a ring with its files in `folder` and waits until it is ready.
-    pub fn start(
+    pub(crate) fn start(
         binaries: &Binaries,
         folder: &Path,
         options: &RingOptions,
@@ -185,40 +185,40 @@ impl Ring {
 
     /// The nodes in the order of their numbers.
     #[must_use]
-    pub fn nodes(&self) -> &[RingNode] {
+    pub(crate) fn nodes(&self) -> &[RingNode] {
         &self.nodes
     }
 
     /// The configuration that each node was started with; other settings have their defaults.
     #[must_use]
-    pub fn settings(&self) -> &[(String, String)] {
+    pub(crate) fn settings(&self) -> &[(String, String)] {
         &self.options.settings
     }
 
     #[must_use]
-    pub fn pids(&self) -> Vec<u32> {
+    pub(crate) fn pids(&self) -> Vec<u32> {
         self.nodes.iter().map(|node| node.pid).collect()
     }
 
     #[must_use]
-    pub fn admins(&self) -> Vec<SocketAddr> {
+    pub(crate) fn admins(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(|node| node.admin).collect()
     }
 
     /// Address of the page on which nodes are ended and started.
     #[must_use]
-    pub const fn page(&self) -> SocketAddr {
+    pub(crate) const fn page(&self) -> SocketAddr {
         self.page
     }
 
     /// Folder with the identity that native clients use.
     #[must_use]
-    pub fn identity(&self) -> PathBuf {
+    pub(crate) fn identity(&self) -> PathBuf {
         self.folder.join("client")
     }
 
     /// The node that owns the smallest share of the circle, and that share.
-    pub fn smallest(&self) -> Result<(&RingNode, f64), RingError> {
+    pub(crate) fn smallest(&self) -> Result<(&RingNode, f64), RingError> {
         let first = self.nodes.first().ok_or(RingError::Lines {
             expected: 1,
             got: 0,
@@ -235,13 +235,13 @@ impl Ring {
     }
 
     /// Sum of a metric over all nodes; `None` if no node has it.
-    pub fn metric(&self, name: &str) -> Result<Option<f64>, RingError> {
+    pub(crate) fn metric(&self, name: &str) -> Result<Option<f64>, RingError> {
         metric_of(&self.nodes, name)
     }
 
     /// Runs `chordite ring --check`, which fails if the live ring violates its invariant. Returns
     /// its output.
-    pub fn check(&self) -> Result<String, RingError> {
+    pub(crate) fn check(&self) -> Result<String, RingError> {
         let admin = self.nodes.first().map(|node| node.admin.to_string());
         let check = Program::new(&self.chordite)
             .args(["ring", "--check", "-a"])
@@ -251,7 +251,7 @@ impl Ring {
 
     /// Whether every node sees all members and accepts a write.
     #[must_use]
-    pub fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         self.nodes.iter().all(|node| {
             let ring = admin::fetch(node.admin, "/ring").ok();
             let members = ring.and_then(|ring| admin::shares(&ring).ok());
@@ -263,7 +263,7 @@ impl Ring {
     }
 
     /// One line with nodes, settings and the place of the data.
-    pub fn about(&self) -> Result<String, RingError> {
+    pub(crate) fn about(&self) -> Result<String, RingError> {
         let RingOptions {
             nodes, settings, ..
         } = &self.options;
@@ -296,7 +296,7 @@ impl Ring {
 
     /// Kills a single node and starts it again. Returns the time from the start until the node is
     /// ready. Fails if the ring has several nodes.
-    pub fn restart(&mut self) -> Result<Duration, RingError> {
+    pub(crate) fn restart(&mut self) -> Result<Duration, RingError> {
         let [node] = &mut self.nodes[..] else {
             return Err(RingError::Lines {
                 expected: 1,
@@ -325,7 +325,7 @@ impl Ring {
 
     /// The folder with the data of a node.
     #[must_use]
-    pub fn data_of(&self, number: usize) -> PathBuf {
+    pub(crate) fn data_of(&self, number: usize) -> PathBuf {
         let node = self.folder.join(format!("node-{number}"));
         match self.volumes.is_empty() {
             true => node.join("data"),
@@ -338,7 +338,7 @@ impl Ring {
     }
 
     /// Lets `chordite dev` do something to a node: `kill` it or `start` it again, for instance.
-    pub fn order(&mut self, number: usize, order: &str) -> Result<(), RingError> {
+    pub(crate) fn order(&mut self, number: usize, order: &str) -> Result<(), RingError> {
         let path = format!("/fleet/{number}/{order}");
         let answer = admin::ask(self.page, "POST", &path, STOP_WITHIN)?;
         let state: FleetNode = serde_json::from_str(&answer)?;
@@ -359,7 +359,7 @@ impl Ring {
     }
 
     /// Stops all nodes gracefully.
-    pub fn stop(self) -> Result<(), RingError> {
+    pub(crate) fn stop(self) -> Result<(), RingError> {
         self.others.into_iter().try_for_each(Self::stop)?;
         Ok(self.host.stop(STOP_WITHIN)?)
     }
@@ -389,7 +389,7 @@ impl RingNode {
 }
 
 /// Sum of a metric over these nodes; `None` if none of them has it.
-pub fn metric_of(nodes: &[RingNode], name: &str) -> Result<Option<f64>, RingError> {
+pub(crate) fn metric_of(nodes: &[RingNode], name: &str) -> Result<Option<f64>, RingError> {
     let mut sum = None;
     for node in nodes {
         let text = admin::fetch(node.admin, "/metrics")?;
@@ -402,7 +402,7 @@ pub fn metric_of(nodes: &[RingNode], name: &str) -> Result<Option<f64>, RingErro
 
 /// Why a ring did not start or answer.
 #[derive(Debug, thiserror::Error)]
-pub enum RingError {
+pub(crate) enum RingError {
     #[error(transparent)]
     Process(#[from] ProcessError),
     #[error("`chordite dev` did not tell the address of its page")]

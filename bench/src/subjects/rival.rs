@@ -13,7 +13,7 @@ use crate::generator::Language;
 use crate::process::{Process, ProcessError, Program};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Brand {
+pub(crate) enum Brand {
     /// redis-server, which speaks RESP.
     Redis,
     /// memcached with one thread, which speaks its text protocol.
@@ -24,8 +24,8 @@ pub enum Brand {
 
 /// A running server; dropping it kills it.
 #[derive(Debug)]
-pub struct Rival {
-    pub brand: Brand,
+pub(crate) struct Rival {
+    pub(crate) brand: Brand,
     pub process: Process,
     pub address: String,
 }
@@ -33,7 +33,7 @@ pub struct Rival {
 impl Brand {
     /// Name of the program in `PATH`.
     #[must_use]
-    pub const fn program(self) -> &'static str {
+    pub(crate) const fn program(self) -> &'static str {
         match self {
             Self::Redis => "redis-server",
             Self::Valkey => "valkey-server",
@@ -42,7 +42,7 @@ impl Brand {
     }
 
     #[must_use]
-    pub const fn language(self) -> Language {
+    pub(crate) const fn language(self) -> Language {
         match self {
             Self::Redis | Self::Valkey => Language::Resp,
             Self::Memcached => Language::Memcached,
@@ -88,7 +88,7 @@ impl Brand {
 impl Rival {
     /// Starts a server that keeps its files in `folder`. Each setting becomes an option on its
     /// command line: `--key value`, or `-k value` if the key is one letter.
-    pub fn start(
+    pub(crate) fn start(
         brand: Brand,
         folder: &Path,
         settings: &BTreeMap<String, String>,
@@ -115,7 +115,7 @@ impl Rival {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum RivalError {
+pub(crate) enum RivalError {
     #[error(transparent)]
     Process(#[from] ProcessError),
     #[error(transparent)]

@@ -27,7 +27,7 @@ use crate::subjects::volumes::Volumes;
 
 /// A running subject; dropping it kills its processes.
 #[derive(Debug)]
-pub struct Running {
+pub(crate) struct Running {
     server: Server,
     about: String,
     login: Login,
@@ -43,7 +43,7 @@ enum Server {
         /// The address of its metrics, if it has any.
         metrics: Option<SocketAddr>,
     },
-    Ring(Ring),
+    Ring(Box<Ring>),
     Rival(Rival),
     Valkey(Valkey),
     /// No process runs between the turns. The folder holds the segments of the disk program.
@@ -82,7 +82,7 @@ impl CpuTime {
 
 /// Why a subject cannot run on this machine; `None` if it can.
 #[must_use]
-pub fn absence(subject: &Subject) -> Option<String> {
+pub(crate) fn absence(subject: &Subject) -> Option<String> {
     let missing = brand(subject.kind)
         .map(Brand::program)
         .filter(|it| !process::is_installed(it));
@@ -113,7 +113,7 @@ fn brand(kind: SubjectKind) -> Option<Brand> {
 impl Running {
     /// Starts `subject` with its files in `folder`. Fails if no ring has a node that owns as little
     /// of the circle as requested.
-    pub fn start(
+    pub(crate) fn start(
         binaries: &Binaries,
         folder: &Path,
         subject: &Subject,
@@ -126,10 +126,10 @@ impl Running {
             }
             SubjectKind::GatewayEcho => start_gateway_echo(binaries, folder, subject.copies, core)?,
             SubjectKind::Ring => match &subject.build {
-                None => Server::Ring(start_ring(binaries, folder, subject, core)?),
+                None => Server::Ring(Box::new(start_ring(binaries, folder, subject, core)?)),
                 Some(build) => {
                     let binaries = binaries.with_build(build)?;
-                    Server::Ring(start_ring(&binaries, folder, subject, core)?)
+                    Server::Ring(Box::new(start_ring(&binaries, folder, subject, core)?))
                 }
             },
             SubjectKind::Disk => Server::Disk(folder.to_owned()),
@@ -156,7 +156,7 @@ impl Running {
 
     /// One line with kind, settings and the place of the data.
     #[must_use]
-    pub fn about(&self) -> &str {
+    pub(crate) fn about(&self) -> &str {
         &self.about
     }
 
@@ -244,7 +244,7 @@ impl Running {
 
     /// The addresses at which its servers show their metrics.
     #[must_use]
-    pub fn admins(&self) -> Vec<SocketAddr> {
+    pub(crate) fn admins(&self) -> Vec<SocketAddr> {
         match &self.server {
             Server::Ring(ring) => ring.admins(),
             Server::Floor { metrics, .. } => metrics.iter().copied().collect(),
@@ -254,7 +254,7 @@ impl Running {
 
     /// The ring, if the subject is one.
     #[must_use]
-    pub const fn ring(&self) -> Option<&Ring> {
+    pub(crate) const fn ring(&self) -> Option<&Ring> {
         match &self.server {
             Server::Ring(ring) => Some(ring),
             Server::Floor { .. } | Server::Rival(_) | Server::Valkey(_) | Server::Disk(_) => None,
@@ -263,7 +263,7 @@ impl Running {
 
     /// The same, to change its nodes.
     #[must_use]
-    pub const fn ring_mut(&mut self) -> Option<&mut Ring> {
+    pub(crate) const fn ring_mut(&mut self) -> Option<&mut Ring> {
         match &mut self.server {
             Server::Ring(ring) => Some(ring),
             Server::Floor { .. } | Server::Rival(_) | Server::Valkey(_) | Server::Disk(_) => None,
@@ -281,7 +281,7 @@ impl Running {
 
     /// Folder for the segments of the disk program, if the subject is the disk.
     #[must_use]
-    pub fn segments(&self) -> Option<&Path> {
+    pub(crate) fn segments(&self) -> Option<&Path> {
         match &self.server {
             Server::Disk(folder) => Some(folder),
             Server::Floor { .. } | Server::Ring(_) | Server::Rival(_) | Server::Valkey(_) => None,
@@ -290,7 +290,7 @@ impl Running {
 
     /// Kills a single node and starts it again. Returns the time from the start until the node is
     /// ready.
-    pub fn restart(&mut self) -> Result<Duration> {
+    pub(crate) fn restart(&mut self) -> Result<Duration> {
         match &mut self.server {
             Server::Ring(ring) => Ok(ring.restart()?),
             Server::Floor { .. } | Server::Rival(_) | Server::Valkey(_) | Server::Disk(_) => {
@@ -300,7 +300,7 @@ impl Running {
     }
 
     /// Processor time of its servers so far.
-    pub fn cpu(&self) -> Result<Cpu> {
+    pub(crate) fn cpu(&self) -> Result<Cpu> {
         Cpu::of_all(&self.pids()).context("a server process is gone")
     }
 
@@ -335,7 +335,7 @@ impl Running {
     }
 
     /// Resident memory of its servers in bytes.
-    pub fn resident(&self) -> Result<u64> {
+    pub(crate) fn resident(&self) -> Result<u64> {
         self.pids().into_iter().try_fold(0, |sum, pid| {
             let bytes = resident_bytes(pid).context("a server process is gone")?;
             Ok(sum + bytes)
@@ -343,7 +343,7 @@ impl Running {
     }
 
     /// Number of descriptors that its servers have open.
-    pub fn descriptors(&self) -> Result<usize> {
+    pub(crate) fn descriptors(&self) -> Result<usize> {
         self.pids().into_iter().try_fold(0, |sum, pid| {
             let open = usage::descriptors(pid).context("a server process is gone")?;
             Ok(sum + open)
@@ -351,7 +351,7 @@ impl Running {
     }
 
     /// Sum of a metric over all nodes; `None` if no node has it.
-    pub fn metric(&self, name: &str) -> Result<Option<f64>> {
+    pub(crate) fn metric(&self, name: &str) -> Result<Option<f64>> {
         match &self.server {
             Server::Ring(ring) => Ok(ring.metric(name)?),
             Server::Floor { .. } | Server::Rival(_) | Server::Valkey(_) | Server::Disk(_) => {
@@ -361,7 +361,7 @@ impl Running {
     }
 
     /// The addresses that a flood of this kind attacks.
-    pub fn flood_targets(&self, kind: flood::Kind, through: Through) -> Result<Vec<String>> {
+    pub(crate) fn flood_targets(&self, kind: flood::Kind, through: Through) -> Result<Vec<String>> {
         let ring = self.ring().context("only a ring can be flooded")?;
         let addresses = |node: &RingNode| match kind.port() {
             flood::Port::Api => vec![node.api.clone()],
@@ -373,7 +373,11 @@ impl Running {
     }
 
     /// The addresses that receive requests, and the protocol to use.
-    pub fn targets(&self, protocol: Protocol, through: Through) -> Result<(Vec<String>, Language)> {
+    pub(crate) fn targets(
+        &self,
+        protocol: Protocol,
+        through: Through,
+    ) -> Result<(Vec<String>, Language)> {
         let ring = match &self.server {
             Server::Floor {
                 address, language, ..
@@ -415,7 +419,7 @@ impl Running {
 
     /// Stops a ring gracefully. Kills a floor program, which has no other way to end, and a server
     /// of another project, whose data is not needed any more.
-    pub fn stop(self) -> Result<()> {
+    pub(crate) fn stop(self) -> Result<()> {
         match self.server {
             Server::Floor { processes, .. } => drop(processes),
             Server::Rival(Rival { process, .. }) => drop(process),

@@ -16,13 +16,10 @@ use proto::peer::NodeName;
 use crate::plan::credentials::Credentials;
 use crate::plan::homes::Homes;
 use crate::plan::owners::Owners;
-use crate::workload::Workload;
-use crate::workload::dataset::Dataset;
+use crate::workload::dataset::{Data, Dataset};
 use crate::workload::prefix::KeyPrefix;
 use crate::workload::schedule::Arrivals;
-
-pub use crate::workload::Mix;
-pub use crate::workload::dataset::Data;
+use crate::workload::{Mix, Workload};
 
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -185,7 +182,7 @@ pub enum Confirm {
 impl Confirm {
     /// The name used on the command line and in the summary.
     #[must_use]
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Each => "each",
             Self::Turn => "turn",

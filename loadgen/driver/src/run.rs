@@ -1,28 +1,28 @@
 //! Executes a plan: starts the threads, collects their figures every second and writes the files.
 
-pub(crate) mod alarm;
+mod alarm;
 pub mod audit;
 mod bulk;
 pub(crate) mod connection;
-pub(crate) mod cpu;
+mod cpu;
 pub mod digest;
-pub(crate) mod dispatch;
+mod dispatch;
 pub mod expiry;
-pub(crate) mod lane;
+mod lane;
 mod mode;
 pub mod open_files;
 pub mod outages;
-pub(crate) mod progress;
+mod progress;
 pub mod recorder;
-pub(crate) mod runtime;
-pub(crate) mod signal;
-pub(crate) mod slot_map;
-pub(crate) mod socket;
-pub(crate) mod source;
+mod runtime;
+mod signal;
+mod slot_map;
+mod socket;
+mod source;
 pub mod survey;
 pub mod timeline;
-pub(crate) mod window;
-pub(crate) mod worker;
+mod window;
+mod worker;
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};

@@ -24,13 +24,13 @@ pub const TABLE_3: [(f64, f64, f64, f64); 8] = [
 /// The path length that the paper expects of a ring of so many nodes: the forwarding nodes, without
 /// the owner.
 #[must_use]
-pub fn path_expected(nodes: f64) -> f64 {
+pub(crate) fn path_expected(nodes: f64) -> f64 {
     nodes.max(1.0).log2() / 2.0
 }
 
 /// The mean number of members during a run.
 #[must_use]
-pub fn nodes_mean(summary: &Summary) -> f64 {
+pub(crate) fn nodes_mean(summary: &Summary) -> f64 {
     let living = summary.intervals.iter().filter_map(|second| second.nodes);
     let count = living.clone().count().max(1) as f64;
     living.map(f64::from).sum::<f64>() / count

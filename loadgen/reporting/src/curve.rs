@@ -49,7 +49,7 @@ pub struct Point {
     pub at: f64,
     pub nodes_at_start: Option<u32>,
     pub seen: Option<Seen>,
-    pub answered_per_s: f64,
+    answered_per_s: f64,
     /// `lookups`, or `requests` if the run has no lookups or a limit is about all of them.
     pub measured: &'static str,
     /// There is one for each mode of lookups, if the run has several.
@@ -57,7 +57,7 @@ pub struct Point {
     /// The share of all requests that had no answer in time, from 0 to 1.
     pub failed_share: f64,
     /// The share of the lookups that had no answer, or named a wrong owner.
-    pub failed_lookups_share: Option<f64>,
+    failed_lookups_share: Option<f64>,
     pub verdict: Verdict,
     pub cautions: Vec<String>,
     /// A word for the end of its row, in place of the verdict's.

@@ -91,7 +91,7 @@ impl Folder {
     }
 
     /// The error of a log with a wrong histogram.
-    pub(crate) fn damaged(&self, why: impl Display) -> FolderError {
+    fn damaged(&self, why: impl Display) -> FolderError {
         let error = io::Error::new(io::ErrorKind::InvalidData, why.to_string());
         FolderError::of(&self.path, HLOG_FILE, error)
     }

@@ -89,7 +89,7 @@ mod tests {
             "       4.001 1.000000000000          4\n",
             "#[Mean    =        2.501, StdDeviation   =        1.118]\n",
             "#[Max     =        4.001, Total count    =            4]\n",
-            "#[Buckets =           20, SubBuckets     =         2048]\n",
+            "#[Buckets =           37, SubBuckets     =         2048]\n",
         );
         assert_eq!(render(&Latencies::split(&histogram, 0), 1_000.0), want);
     }

@@ -372,14 +372,6 @@ pub struct Churn {
     pub judged: Option<Judged>,
 }
 
-impl Churn {
-    /// The number of findings that fail the run.
-    #[must_use]
-    pub fn faults(&self) -> u64 {
-        self.kept.missing() + self.judged.as_ref().map_or(0, Judged::faults)
-    }
-}
-
 /// The settings of a ring that decide about the hops of lookups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RingSettings {
@@ -596,7 +588,7 @@ impl Summary {
             .unwrap_or(self.counts.completed as f64 / self.wall_s.max(1e-9))
     }
 
-    pub(crate) fn lookup_stats(&self) -> Option<&OperationStats> {
+    fn lookup_stats(&self) -> Option<&OperationStats> {
         self.operations.iter().find(|it| it.kind == "lookup")
     }
 
@@ -608,17 +600,6 @@ impl Summary {
             .map(|it| self.figures_of(it))
             .unwrap_or_default();
         figures.percentiles.count.saturating_sub(figures.unanswered)
-    }
-
-    /// Names the protocol and the number of targets.
-    #[must_use]
-    pub fn protocol_and_targets(&self) -> String {
-        let targets = self.targets.len();
-        format!(
-            "{} on {targets} {}",
-            self.protocol,
-            if targets == 1 { "target" } else { "targets" }
-        )
     }
 
     #[must_use]
@@ -634,7 +615,7 @@ impl Summary {
         self.errors.iter().map(|e| e.count).sum()
     }
 
-    pub(crate) fn dropped_events(&self) -> u64 {
+    fn dropped_events(&self) -> u64 {
         self.metric(DROPPED_EVENTS).unwrap_or_default() as u64
     }
 

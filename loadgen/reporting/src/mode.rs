@@ -12,7 +12,7 @@ use super::{Metric, Summary};
 pub struct RingMode {
     pub is_kademlia: bool,
     pub has_proximity: bool,
-    pub refuses_minority: bool,
+    pub(crate) refuses_minority: bool,
     /// Whether a majority confirms reads, one by one or through leases.
     pub confirms_reads: bool,
     pub has_leases: bool,

@@ -85,7 +85,7 @@ impl Series {
 
     /// Whether all points are at the height zero.
     #[must_use]
-    pub fn is_zero(&self) -> bool {
+    pub(crate) fn is_zero(&self) -> bool {
         self.all().all(|(_, height)| height == 0.0)
     }
 
@@ -160,7 +160,7 @@ impl Plot {
     }
 
     /// All points with the labels of their series.
-    pub fn points(&self) -> impl Iterator<Item = (&str, (f64, f64))> {
+    pub(crate) fn points(&self) -> impl Iterator<Item = (&str, (f64, f64))> {
         self.series.iter().flat_map(|series| {
             let label = series.label.as_str();
             series.all().map(move |point| (label, point))

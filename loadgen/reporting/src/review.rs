@@ -38,7 +38,7 @@ pub(crate) struct Part {
     pub(crate) requests: Samples,
     pub(crate) lookups: Samples,
     /// The lookups by their mode. A stored log may lack the modes of those without an answer.
-    pub(crate) modes: BTreeMap<String, Samples>,
+    modes: BTreeMap<String, Samples>,
 }
 
 #[derive(Default)]

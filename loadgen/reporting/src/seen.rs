@@ -10,15 +10,15 @@ use crate::{Churn, ChurnEvent, Outage, Summary};
 #[derive(Clone, Copy, PartialEq, Debug, Serialize)]
 pub struct Seen {
     /// The fewest and the most members at the end of a second.
-    pub nodes_min: u32,
-    pub nodes_max: u32,
+    nodes_min: u32,
+    nodes_max: u32,
     /// These three count the events within the measured part, whoever has caused them.
     pub ends: usize,
     pub joins: usize,
     pub partitions: usize,
     pub ends_per_minute: f64,
     /// The time in which the generator had lost contact with the ring.
-    pub without_contact_s: f64,
+    pub(crate) without_contact_s: f64,
 }
 
 impl Seen {
@@ -43,7 +43,7 @@ impl Seen {
     }
 
     #[must_use]
-    pub const fn has_churn(&self) -> bool {
+    pub(crate) const fn has_churn(&self) -> bool {
         self.ends + self.joins + self.partitions > 0
     }
 }
@@ -89,7 +89,7 @@ impl Outage {
     }
 
     #[must_use]
-    pub fn is_lost_contact(&self) -> bool {
+    pub(crate) fn is_lost_contact(&self) -> bool {
         self.reason == LOST_CONTACT
     }
 }

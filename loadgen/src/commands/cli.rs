@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use driver::plan::credentials::Credentials;
-use driver::plan::{Confirm, Data, Load, Mix, Plan, Protocol, Target};
+use driver::plan::{Confirm, Load, Plan, Protocol, Target};
 use driver::protocol::dialect::SetupError;
 use driver::run::RunError;
 use driver::run::survey::{self, Census};
+use driver::workload::Mix;
+use driver::workload::dataset::Data;
 use driver::workload::keyspace::{KeyPicker, Popularity};
 use driver::workload::payload::ValueSizes;
 use driver::workload::prefix::KeyPrefix;

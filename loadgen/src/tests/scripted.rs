@@ -79,7 +79,7 @@ fn outcomes(outcome: &Outcome, dir: &Path) -> Outcomes {
         (it.due, it.unanswered())
     );
     assert_eq!(summary.figures_of(&summary.operations[0]), figures);
-    assert!(screen(&outcome).contains(&it.to_string()));
+    assert!(screen(outcome).contains(&it.to_string()));
 
     let json: serde_json::Value =
         serde_json::from_slice(&fs::read(dir.join(SUMMARY_FILE)).unwrap()).unwrap();

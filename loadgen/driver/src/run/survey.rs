@@ -10,11 +10,11 @@ use proto::peer::{NodeName, Peer};
 
 use super::RunError;
 use crate::plan::homes::{Homes, Served};
-use crate::plan::{Data, Plan, Protocol, Target};
+use crate::plan::{Plan, Protocol, Target};
 use crate::protocol::dialect::Setup;
 use crate::protocol::homes::{Call, ask};
 use crate::protocol::native::NativeSetup;
-use crate::workload::dataset::Dataset;
+use crate::workload::dataset::{Data, Dataset};
 
 /// A ring, as its lookups show it.
 #[derive(Clone, Debug)]

@@ -96,7 +96,7 @@ impl Dataset {
         }
     }
 
-    pub fn key(&self, index: u64) -> Key {
+    pub(crate) fn key(&self, index: u64) -> Key {
         let key = keyspace::key(self.data_seed, index);
         self.prefix.as_ref().map_or(key, |it| it.spell(&key))
     }
@@ -109,7 +109,7 @@ impl Dataset {
 
     /// See [`Payloads::verify`].
     #[inline]
-    pub fn verify(&self, index: u64, value: &[u8]) -> Result<u64, Wrong> {
+    pub(crate) fn verify(&self, index: u64, value: &[u8]) -> Result<u64, Wrong> {
         self.payloads.verify(index, value)
     }
 
@@ -136,7 +136,7 @@ impl Dataset {
     }
 
     /// Whether a read of key `index` that starts now must find a value, unless that may be dropped.
-    pub fn must_exist(&self, index: u64) -> bool {
+    pub(crate) fn must_exist(&self, index: u64) -> bool {
         self.lasting && self.is_stored(index)
     }
 

@@ -32,7 +32,7 @@ pub enum Popularity {
 impl Popularity {
     /// The name used on the command line and in the summary.
     #[must_use]
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
             Self::Zipf { .. } => "zipf",
@@ -44,7 +44,7 @@ impl Popularity {
 
     /// The exponent of the Zipf distribution.
     #[must_use]
-    pub const fn theta(self) -> Option<f64> {
+    pub(crate) const fn theta(self) -> Option<f64> {
         match self {
             Self::Uniform | Self::HotCold => None,
             Self::Zipf { theta } | Self::ScrambledZipf { theta } | Self::Latest { theta } => {
@@ -113,7 +113,7 @@ impl KeyPicker {
     }
 
     /// Draws an index below the number of keys.
-    pub fn draw(&self, rng: &mut Xoshiro256PlusPlus) -> u64 {
+    pub(crate) fn draw(&self, rng: &mut Xoshiro256PlusPlus) -> u64 {
         match &self.law {
             Law::Zipf(zipf) => (zipf.sample(rng) as u64).clamp(1, self.keys) - 1,
             Law::ScrambledZipf(zipf) => mix(zipf.sample(rng) as u64) % self.keys,

@@ -20,14 +20,14 @@ use thiserror::Error;
 use crate::workload::keyspace::mix;
 
 #[derive(Clone, Debug)]
-pub struct Payloads {
+pub(crate) struct Payloads {
     data_seed: u64,
     filler: Vec<u8>,
 }
 
 impl Payloads {
     #[must_use]
-    pub fn new(data_seed: u64) -> Self {
+    pub(crate) fn new(data_seed: u64) -> Self {
         let words = (VALUE_BYTES_MAX + FILLER_OFFSETS).div_ceil(8) as u64;
         let filler = (0..words)
             .flat_map(|word| mix(data_seed ^ word).to_le_bytes())
@@ -37,7 +37,7 @@ impl Payloads {
 
     /// Appends the value that write `sequence` stores under key `key`, `bytes` long.
     #[inline]
-    pub fn write(&self, out: &mut Vec<u8>, key: u64, sequence: u64, bytes: usize) {
+    pub(crate) fn write(&self, out: &mut Vec<u8>, key: u64, sequence: u64, bytes: usize) {
         assert!(bytes <= VALUE_BYTES_MAX);
         if bytes < HEADER_BYTES {
             out.extend_from_slice(&self.short(key)[..bytes]);
@@ -52,7 +52,7 @@ impl Payloads {
     /// Checks that `value` was written to `key`. Returns the sequence number of that write, or 0 if
     /// the value is too short to hold it.
     #[inline]
-    pub fn verify(&self, key: u64, value: &[u8]) -> Result<u64, Wrong> {
+    pub(crate) fn verify(&self, key: u64, value: &[u8]) -> Result<u64, Wrong> {
         let (Some(checksum), Some(index), Some(sequence)) =
             (word(value, 0), word(value, 8), word(value, 16))
         else {
@@ -121,7 +121,7 @@ pub enum ValueSizes {
 }
 
 impl ValueSizes {
-    pub fn draw(&self, rng: &mut Xoshiro256PlusPlus) -> u32 {
+    pub(crate) fn draw(&self, rng: &mut Xoshiro256PlusPlus) -> u32 {
         match self {
             Self::Fixed(bytes) => *bytes,
             Self::Uniform(from, to) => rng.random_range(*from..=*to),

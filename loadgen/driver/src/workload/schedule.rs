@@ -19,7 +19,7 @@ pub enum Arrivals {
 impl Arrivals {
     /// The name used on the command line and in the summary.
     #[must_use]
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Constant => "constant",
             Self::Poisson => "poisson",
@@ -29,7 +29,7 @@ impl Arrivals {
 
 /// The endless sequence of arrivals of one thread, in nanoseconds, never decreasing.
 #[derive(Clone, Debug)]
-pub struct Schedule {
+pub(crate) struct Schedule {
     arrivals: Arrivals,
     gap_ns: f64,
     offset_ns: f64,
@@ -42,7 +42,13 @@ impl Schedule {
     /// The arrivals of thread `thread` out of `threads`, which together make `rate_per_s` arrivals
     /// a second. Constant arrivals of several threads interleave evenly.
     #[must_use]
-    pub fn new(arrivals: Arrivals, rate_per_s: f64, seed: u64, thread: u32, threads: u32) -> Self {
+    pub(crate) fn new(
+        arrivals: Arrivals,
+        rate_per_s: f64,
+        seed: u64,
+        thread: u32,
+        threads: u32,
+    ) -> Self {
         assert!(rate_per_s > 0.0 && thread < threads);
         let gap_all_ns = 1e9 / rate_per_s;
         Self {

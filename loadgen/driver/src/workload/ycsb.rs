@@ -43,7 +43,7 @@ impl Ycsb {
 
     /// The name used on the command line and in the summary.
     #[must_use]
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::A => "ycsb-a",
             Self::B => "ycsb-b",

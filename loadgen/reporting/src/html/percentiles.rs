@@ -7,12 +7,12 @@ use crate::plot::{Axis, Plot, Series};
 
 /// An empty plot of latency percentiles. Its points are `(n, µs)`: one request in `n` takes longer.
 #[must_use]
-pub fn percentile_plot(title: &str) -> Plot {
+pub(crate) fn percentile_plot(title: &str) -> Plot {
     Plot::new("percentiles", title, Axis::percentiles(), Axis::latency())
 }
 
 /// The points of a histogram of nanoseconds for a [`percentile_plot`], up to its slowest request.
-pub fn percentile_curve(latency: &Histogram<u64>) -> impl Iterator<Item = (f64, f64)> {
+fn percentile_curve(latency: &Histogram<u64>) -> impl Iterator<Item = (f64, f64)> {
     let steps = latency.iter_quantiles(TICKS_PER_HALF_DISTANCE);
     steps.map(|step| {
         let rarity = 1.0 / (1.0 - step.quantile_iterated_to());
@@ -25,7 +25,7 @@ pub fn percentile_curve(latency: &Histogram<u64>) -> impl Iterator<Item = (f64, 
 
 /// The curve of all requests that were due. It is dashed from the slowest answer on.
 #[must_use]
-pub fn percentile_series(label: &str, latencies: &Latencies) -> Series {
+pub(crate) fn percentile_series(label: &str, latencies: &Latencies) -> Series {
     let mut points = Vec::from_iter(percentile_curve(&latencies.ranked()));
     if latencies.unanswered() == 0 {
         return Series::line(label, points);

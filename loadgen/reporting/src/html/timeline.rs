@@ -113,7 +113,7 @@ impl Timeline {
     }
 
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.seconds.is_empty()
     }
 
