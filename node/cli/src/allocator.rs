@@ -8,7 +8,6 @@ use files::config::sizing::{Host, has_small_huge_pages};
 use libmimalloc_sys::{mi_option_set_default, mi_option_t, mi_option_use_numa_nodes};
 
 /// Call this before the first allocation, which would make a whole huge page resident.
-#[doc(hidden)]
 pub extern "C" fn avoid_large_huge_pages() {
     if !has_small_huge_pages(rustix::param::page_size()) {
         turn_off_huge_pages();

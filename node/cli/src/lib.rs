@@ -5,8 +5,6 @@
 //! The folders group the commands as the help does. The files beside them serve all commands.
 //! Loops over records are in `chordite-data`, which the quick tier optimises.
 
-#![doc(hidden)]
-
 mod address;
 mod admin;
 mod allocator;

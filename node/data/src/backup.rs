@@ -113,7 +113,6 @@ impl<'a> Entry<'a> {
 }
 
 /// Passes the values of stopped nodes to `take` in blocks of entries, until it returns false.
-#[doc(hidden)]
 pub fn each_block(
     export: &Export,
     wall_ms: u64,

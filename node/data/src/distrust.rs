@@ -18,12 +18,10 @@ pub fn declare(dir: &Path) -> io::Result<()> {
 }
 
 /// Whether the folder has the note. An error counts as a note, which costs no data.
-#[doc(hidden)]
 pub fn is_declared(dir: &Path) -> bool {
     path(dir).try_exists().unwrap_or(true)
 }
 
-#[doc(hidden)]
 pub fn remove(dir: &Path) -> io::Result<()> {
     fs::remove_file(path(dir))?;
     sync_folder(dir)

@@ -34,7 +34,6 @@ pub struct Export {
 
 /// The slots whose newest records may be in other folders.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Gaps {
     pub slots: u32,
     /// The missing hosts, as far as the folders name them.
@@ -47,7 +46,6 @@ pub struct Gaps {
 
 /// A problem that the operator has to solve.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum ExportError {
     #[error("data folder {}: {}", .0.display(), .1)]
     Folder(PathBuf, DataFolderError),

@@ -33,16 +33,12 @@ pub struct DataFolder {
     path: PathBuf,
     manifest: Manifest,
     /// The levels that the folder had when it was opened.
-    #[doc(hidden)]
     pub rank_level: FormatLevel,
-    #[doc(hidden)]
     pub delta_level: FormatLevel,
-    #[doc(hidden)]
     pub seconding: Seconding,
     /// The founding of its ring, if a node has opened the folder and was not blank.
     pub founding: Option<FoundingId>,
     is_new: bool,
-    #[doc(hidden)]
     pub keys: Keys,
     /// Holds the lock until it is closed, at the latest by the end of the process.
     _lock: File,
@@ -55,8 +51,6 @@ pub struct Owner {
     pub node: String,
     /// The ring it is a member of.
     pub ring: String,
-    /// The number of shards that it is configured for.
-    pub shards: u8,
 }
 
 impl Owner {
@@ -65,7 +59,6 @@ impl Owner {
         Self {
             node: config.advertise.to_string(),
             ring: config.ring.clone(),
-            shards: config.shards,
         }
     }
 }
@@ -166,8 +159,7 @@ impl DataFolderError {
 impl DataFolder {
     /// Locks the folder at `path` for a node with these settings, and creates it if it is missing.
     /// A new folder remembers the node's places, and every folder its mode.
-    pub fn open_for(path: &Path, config: &Config) -> Result<Self, DataFolderError> {
-        let places = NonZeroU16::new(config.virtual_nodes);
+    pub fn open(path: &Path, config: &Config) -> Result<Self, DataFolderError> {
         let (owner, keys) = (Owner::of(config), Keys::of(config)?);
         // Taking the lock writes a file, and a wrong key changes none.
         if let Ok(Some(manifest)) = read_manifest(path, &owner) {
@@ -182,33 +174,13 @@ impl DataFolder {
         {
             return Err(DataFolderError::Elsewhere { found });
         }
-        let folder = Self::open_with(path, &owner, places, keys)?;
-        mode::check(path, config)?;
-        check_level(&folder.manifest, config)?;
-        mode::record(path, config.minority).map_err(failed(format!("write `{}`", mode::FILE)))?;
-        // A node of an open ring has just created its identity.
-        for file in [&config.hostkey, &config.hostcert] {
-            if config.work().is_some() && file.parent() == Some(path) && !file.is_symlink() {
-                inherit_owner(file)
-                    .map_err(failed(format!("set the owner of {}", file.display())))?;
-            }
-        }
-        Ok(folder)
-    }
-
-    pub(crate) fn open_with(
-        path: &Path,
-        owner: &Owner,
-        places: Option<NonZeroU16>,
-        keys: Keys,
-    ) -> Result<Self, DataFolderError> {
         make_folder(path).map_err(failed("create it"))?;
         let lock = lock(path)?;
-        let found = read_manifest(path, owner)?;
+        let found = read_manifest(path, &owner)?;
         let is_new = found.is_none();
         let manifest = match found {
             Some(manifest) => manifest,
-            None => first_manifest(path, owner, places, keys)?,
+            None => first_manifest(path, config, keys)?,
         };
         for shard in 0..u16::from(manifest.shards) {
             let path = manifest.shard_path(path, shard);
@@ -220,12 +192,23 @@ impl DataFolder {
             // This only spares the next start the check, and a node has to start on a full disk too.
             let _ = manifest.write(path);
         }
+        let founding = founding_of(path, &manifest)?;
+        mode::check(path, config)?;
+        check_level(&manifest, config)?;
+        mode::record(path, config.minority).map_err(failed(format!("write `{}`", mode::FILE)))?;
+        // A node of an open ring has just created its identity.
+        for file in [&config.hostkey, &config.hostcert] {
+            if config.work().is_some() && file.parent() == Some(path) && !file.is_symlink() {
+                inherit_owner(file)
+                    .map_err(failed(format!("set the owner of {}", file.display())))?;
+            }
+        }
         Ok(Self {
             path: path.to_path_buf(),
             rank_level: manifest.rank_level(path)?,
             delta_level: manifest.delta_level(path)?,
             seconding: super::manifest::seconding(path)?,
-            founding: founding_of(path, &manifest)?,
+            founding,
             manifest,
             is_new,
             keys,
@@ -300,21 +283,13 @@ impl DataFolder {
     }
 }
 
-/// Whether `owner` could use the existing folder at `path`. Changes nothing.
-pub fn examine(path: &Path, owner: &Owner) -> Result<Option<Manifest>, DataFolderError> {
+/// Whether a node with these settings could use the existing folder at `path`. Changes nothing.
+pub fn examine(path: &Path, config: &Config) -> Result<Option<Manifest>, DataFolderError> {
     let _lock = lock_shared(path)?;
-    let manifest = read_manifest(path, owner)?;
+    let manifest = read_manifest(path, &Owner::of(config))?;
     if let Some(manifest) = &manifest {
         check_against_log(path, manifest)?;
         founding_of(path, manifest)?;
-    }
-    Ok(manifest)
-}
-
-/// The same for a node with these settings.
-pub fn examine_for(path: &Path, config: &Config) -> Result<Option<Manifest>, DataFolderError> {
-    let manifest = examine(path, &Owner::of(config))?;
-    if let Some(manifest) = &manifest {
         mode::check(path, config)?;
         check_level(manifest, config)?;
         Keys::of(config)?.fit(path, manifest)?;
@@ -486,16 +461,11 @@ fn refuse_segments(path: &Path) -> Result<(), DataFolderError> {
 
 /// Creates the folders of an empty generation before the manifest. So if a shard's folder is
 /// missing later, its data was lost, and the cause is not an interrupted first start.
-fn first_manifest(
-    path: &Path,
-    owner: &Owner,
-    virtual_nodes: Option<NonZeroU16>,
-    keys: Keys,
-) -> Result<Manifest, DataFolderError> {
+fn first_manifest(path: &Path, config: &Config, keys: Keys) -> Result<Manifest, DataFolderError> {
     let manifest = Manifest {
-        virtual_nodes,
+        virtual_nodes: NonZeroU16::new(config.virtual_nodes),
         key_check: keys::check(keys.current),
-        ..Manifest::first(&owner.node, &owner.ring, owner.shards)
+        ..Manifest::first(config.advertise.as_str(), &config.ring, config.shards)
     };
     for shard in 0..u16::from(manifest.shards) {
         let path = shard_path(path, manifest.generation, shard);
@@ -528,18 +498,21 @@ mod tests {
     use std::fs;
     use std::os::unix::fs::PermissionsExt as _;
 
+    use proto::peer::NodeName;
+
     use super::*;
     use crate::manifest;
 
-    fn owner() -> Owner {
-        Owner {
-            node: "a:1".into(),
+    fn owner() -> Config {
+        Config {
+            advertise: NodeName::parse("a:1").unwrap(),
             ring: "dev".into(),
             shards: 2,
+            ..Config::defaults()
         }
     }
 
-    fn refused(path: &Path, owner: &Owner) -> String {
+    fn refused(path: &Path, owner: &Config) -> String {
         let examined = examine(path, owner).unwrap_err().to_string();
         let opened = DataFolder::open(path, owner).unwrap_err().to_string();
         assert_eq!(examined, opened);
@@ -556,13 +529,14 @@ mod tests {
             let mode = fs::metadata(dir.path().join(made)).unwrap().permissions();
             assert_eq!(mode.mode() & 0o777, 0o700, "{made}");
         }
+        let first = folder.manifest().clone();
         drop(folder);
-        let more = Owner {
+        let more = Config {
             shards: 5,
             ..owner()
         };
         let again = DataFolder::open(&path, &more).unwrap();
-        assert_eq!(again.manifest(), &Manifest::first("a:1", "dev", 2));
+        assert_eq!(again.manifest(), &first);
     }
 
     #[test]
@@ -581,8 +555,8 @@ mod tests {
     fn data_of_others_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         drop(DataFolder::open(dir.path(), &owner()).unwrap());
-        let other = Owner {
-            node: "b:2".into(),
+        let other = Config {
+            advertise: NodeName::parse("b:2").unwrap(),
             ..owner()
         };
         assert_eq!(
@@ -592,7 +566,7 @@ mod tests {
                  or advertise = a:1; {MOVING}"
             )
         );
-        let other = Owner {
+        let other = Config {
             ring: "prod".into(),
             ..owner()
         };

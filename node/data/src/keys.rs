@@ -137,7 +137,6 @@ pub(super) fn check(key: Option<MasterKey>) -> Option<String> {
 }
 
 /// The secrets for a log that is about to be opened.
-#[doc(hidden)]
 pub fn encryption(key: Option<MasterKey>) -> io::Result<Option<Encryption>> {
     key.map(|key| {
         Ok(Encryption {

@@ -7,24 +7,18 @@
 //! The machines of the log are in `chordite-storage`. This crate carries out their disk jobs with
 //! blocking calls. Its loops visit every record, so it is built with optimisation.
 
-#![doc(hidden)]
-
 pub mod backup;
-mod compat;
 pub mod distrust;
-#[doc(hidden)]
 pub mod encrypted;
 pub mod export;
 pub mod folder;
 pub mod founding;
 mod hard_states;
-#[doc(hidden)]
 pub mod inspection;
 pub mod keys;
 pub mod manifest;
 pub mod mode;
 pub mod peers;
-#[doc(hidden)]
 pub mod pool;
 pub mod rebuild;
 pub mod rewrite;

@@ -59,7 +59,6 @@ struct Stored<'a> {
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct LaterFields {
     /// Only a node whose settings allow ranks writes this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -73,7 +72,6 @@ pub struct LaterFields {
 }
 
 impl LaterFields {
-    #[doc(hidden)]
     pub fn new(rank_level: Option<FormatLevel>, delta_level: Option<FormatLevel>) -> Self {
         Self {
             rank_level: rank_level.map(NamedLevel),
@@ -82,7 +80,6 @@ impl LaterFields {
         }
     }
 
-    #[doc(hidden)]
     #[must_use]
     pub const fn with_seconding(mut self, seconding: Seconding) -> Self {
         self.second_host = seconding;
@@ -319,7 +316,6 @@ pub(super) fn seconding(dir: &Path) -> Result<Seconding, ManifestError> {
 
 /// Stores the levels of the ring in the folder `dir`, unless it has higher ones. A founding is noted
 /// even then, because another core may have stored the next level first.
-#[doc(hidden)]
 pub fn raise_levels(
     dir: &Path,
     level: FormatLevel,

@@ -48,7 +48,6 @@ pub fn read(dir: &Path) -> io::Result<Option<Remembered>> {
     Ok(Some(remembered))
 }
 
-#[doc(hidden)]
 pub fn write(dir: &Path, remembered: &Remembered) -> io::Result<()> {
     let [members, gone] = [&remembered.members, &remembered.gone].map(|hosts| {
         hosts

@@ -25,8 +25,7 @@ use super::survey::{Sample, Survey};
 use super::{distrust, mode, segments};
 
 /// The operator's choices.
-#[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
+#[derive(Clone, Copy, Debug)]
 pub struct Choices {
     /// The format of the ring: 2 or 3.
     pub format: Option<u32>,
@@ -38,7 +37,6 @@ pub struct Choices {
 }
 
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Rebuilt {
     pub manifest: Manifest,
     /// Whether the number of virtual nodes is only the usual one for this format.
@@ -51,7 +49,6 @@ pub struct Rebuilt {
 
 /// A problem that the operator has to solve.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum RebuildError {
     #[error("its {FILE} is valid: to replace it all the same, add --force")]
     Valid,

@@ -201,7 +201,7 @@ fn gather(
     for (shard, path) in old.shards() {
         let config = layout.recovery(shard, is_salvage);
         survivors.allow_second_pass();
-        let mut read = reading::read_with_key(&path, config.clone(), old.key, watch, |entry| {
+        let mut read = reading::read_shard(&path, config.clone(), old.key, watch, |entry| {
             if manifest.needs_migration() {
                 survivors.migrate(entry, layout.tombstone_age)
             } else {
@@ -209,7 +209,7 @@ fn gather(
             }
         })?;
         if read.outcome.is_ok() && survivors.begin_second_pass() {
-            let again = reading::read_with_key(&path, config, old.key, watch, |entry| {
+            let again = reading::read_shard(&path, config, old.key, watch, |entry| {
                 survivors.apply_again(entry)
             })?;
             // The survivors reflect the findings of the first pass.
@@ -290,7 +290,7 @@ fn check(
     for ((shard, path), &written) in new.shards().zip(written) {
         let config = layout.recovery(shard, false);
         let mut read = 0;
-        let found = reading::read_with_key(&path, config, new.key, watch, |_| {
+        let found = reading::read_shard(&path, config, new.key, watch, |_| {
             read += 1;
             Ok(())
         })?;

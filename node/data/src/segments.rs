@@ -55,7 +55,6 @@ pub struct Listing {
 
 /// A second handle of an open file.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct OpenFile {
     pub file: File,
     /// For error messages.
@@ -176,7 +175,6 @@ impl DiskFolder {
     }
 
     /// Opens a second handle of `file`, for the worker's ring.
-    #[doc(hidden)]
     pub fn hand_out(&mut self, file: FileName) -> Result<OpenFile, DiskError> {
         let opened = self.file(file, Opening::Existing);
         match opened.and_then(File::try_clone) {
@@ -346,13 +344,11 @@ enum Opening {
 /// Whether `path` is on a file system in user space (FUSE). On those, the disk thread writes with
 /// plain system calls, because io_uring fails with O_DIRECT on Linux 6.18: submitting a write
 /// blocks the thread, and a write that the file system takes only in part ends at the wrong place.
-#[doc(hidden)]
 pub fn is_in_user_space(path: &Path) -> bool {
     statfs(path).is_ok_and(|stat| stat.f_type == FUSE_SUPER_MAGIC)
 }
 
 /// The error of the operation `what` on `path`.
-#[doc(hidden)]
 pub fn disk_error(what: &str, path: &Path, error: &io::Error) -> DiskError {
     let kind = match Errno::from_io_error(error) {
         Some(Errno::NOSPC | Errno::DQUOT | Errno::FBIG) => DiskErrorKind::Full,
@@ -400,7 +396,6 @@ fn write_zeros(file: &File, zeros: &[u8], offset: u64, bytes: u64) -> io::Result
 pub const DSYNC: OFlags = OFlags::from_bits_retain(libc::O_DSYNC.cast_unsigned());
 
 /// Files kept open: the segment being written, the next ones being made, and some being read.
-#[doc(hidden)]
 pub const OPEN_FILES_MAX: usize = 16;
 
 /// Bytes of zeros in one write.

@@ -69,7 +69,6 @@ impl Bytes {
 }
 
 impl Line {
-    #[doc(hidden)]
     pub fn parse(line: &[u8]) -> serde_json::Result<Self> {
         serde_json::from_slice(line)
     }
@@ -92,28 +91,24 @@ impl Line {
     }
 }
 
-#[doc(hidden)]
 pub fn path(dir: &Path, shard: u8) -> PathBuf {
     dir.join(format!("set-aside-{shard:03}.jsonl"))
 }
 
 /// The size at which the file of a shard with this much memory takes no more lines. All values of the
 /// shard fit into it, even in hexadecimal digits.
-#[doc(hidden)]
 pub fn bytes_max(memory_max: u64) -> u64 {
     memory_max.saturating_mul(BYTES_PER_MEMORY_BYTE)
 }
 
 /// The numbers of values that a file has taken, and that it had no room for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[doc(hidden)]
 pub struct Appended {
     pub saved: u64,
     pub dropped: u64,
 }
 
 /// Appends the values among the records durably, while the file is shorter than `bytes_max`.
-#[doc(hidden)]
 pub fn append(
     path: &Path,
     key: Option<MasterKey>,

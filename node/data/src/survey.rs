@@ -94,7 +94,7 @@ impl Survey {
                     shard,
                     is_salvage,
                 };
-                let read = reading::read_with_key(&path, config, key, watch, |entry| {
+                let read = reading::read_shard(&path, config, key, watch, |entry| {
                     survey.add(entry, node, shard);
                     Ok(())
                 })?;

@@ -29,7 +29,6 @@ pub struct FolderWatch {
 
 impl FolderWatch {
     /// Watches the folder at `path`, which contains `segments`.
-    #[doc(hidden)]
     pub fn new(path: PathBuf, segments: impl IntoIterator<Item = FileName>) -> io::Result<Self> {
         let folder = File::open(&path)?;
         Ok(Self {

@@ -123,18 +123,9 @@ fn authority(name: &str, levels_below: u8, expires: SystemTime) -> CertificatePa
 }
 
 /// Issues an identity for `subject` from the authority in `dir` and writes [`KEY_FILE`],
-/// [`CERT_FILE`] and [`CA_CERT_FILE`] into `out`.
-pub fn issue(dir: &Path, subject: &Subject, out: &Path) -> Result<(), CaError> {
-    issue_with_hosts(dir, subject, &[], out)
-}
-
-/// Like [`issue`], for a node that clients also reach under other names or addresses.
-pub fn issue_with_hosts(
-    dir: &Path,
-    subject: &Subject,
-    hosts: &[String],
-    out: &Path,
-) -> Result<(), CaError> {
+/// [`CERT_FILE`] and [`CA_CERT_FILE`] into `out`. Clients may also reach a node under the names or
+/// addresses in `hosts`.
+pub fn issue(dir: &Path, subject: &Subject, hosts: &[String], out: &Path) -> Result<(), CaError> {
     refuse_existing(out, &[KEY_FILE, CERT_FILE])?;
     let Authority { issuer, chain, .. } = Authority::open(dir)?;
     let key = KeyPair::generate()?;
@@ -146,13 +137,8 @@ pub fn issue_with_hosts(
 }
 
 /// Issues a new certificate for the identity in `out`, with the same key, and replaces the old one.
-/// A running node notices the new file and uses it.
-pub fn renew(dir: &Path, out: &Path, expires: SystemTime) -> Result<Subject, CaError> {
-    renew_with_hosts(dir, out, &[], expires)
-}
-
-/// Like [`renew`], and adds further names or addresses to the certificate.
-pub fn renew_with_hosts(
+/// It adds the `further` names or addresses. A running node notices the new file and uses it.
+pub fn renew(
     dir: &Path,
     out: &Path,
     further: &[String],
@@ -186,16 +172,6 @@ pub fn renew_with_hosts(
 }
 
 fn leaf(subject: &Subject, hosts: &[String]) -> Result<CertificateParams, CaError> {
-    // Java drops all names of a certificate if the path of its URI has brackets.
-    let uri = identity::uri(&subject.ring, &subject.name, subject.role);
-    leaf_with_uri(subject, hosts, uri.replace('[', "%5B").replace(']', "%5D"))
-}
-
-fn leaf_with_uri(
-    subject: &Subject,
-    hosts: &[String],
-    uri: String,
-) -> Result<CertificateParams, CaError> {
     let mut all = vec![subject.name.host().to_owned()];
     all.extend(
         hosts
@@ -207,6 +183,9 @@ fn leaf_with_uri(
     params
         .distinguished_name
         .push(DnType::CommonName, subject.name.as_str());
+    // Java drops all names of a certificate if the path of its URI has brackets.
+    let uri = identity::uri(&subject.ring, &subject.name, subject.role);
+    let uri = uri.replace('[', "%5B").replace(']', "%5D");
     params.subject_alt_names.push(SanType::URI(uri.try_into()?));
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = match subject.role {
@@ -386,7 +365,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (dir, out) = (folder.path().join("ca"), folder.path().join("node"));
         init(&dir).unwrap();
-        issue(&dir, &subject("[::1]:7501", Role::Client), &out).unwrap();
+        issue(&dir, &subject("[::1]:7501", Role::Client), &[], &out).unwrap();
         let mode = |path: PathBuf| fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!(
             (mode(dir.join(CA_KEY_FILE)), mode(out.join(KEY_FILE))),
@@ -430,9 +409,9 @@ mod tests {
         init(dir).unwrap();
         assert!(matches!(init(dir), Err(CaError::Exists(path)) if path.ends_with("ca.pem")));
         let node = subject("node.example.org:1", Role::Node);
-        issue(dir, &node, &dir.join("a")).unwrap();
+        issue(dir, &node, &[], &dir.join("a")).unwrap();
         assert!(matches!(
-            issue(dir, &node, &dir.join("a")),
+            issue(dir, &node, &[], &dir.join("a")),
             Err(CaError::Exists(_))
         ));
     }
@@ -443,14 +422,14 @@ mod tests {
         let (dir, out) = (folder.path(), folder.path().join("node"));
         init(dir).unwrap();
         let node = subject("node.example.org:1", Role::Node);
-        issue(dir, &node, &out).unwrap();
+        issue(dir, &node, &[], &out).unwrap();
         let files = [KEY_FILE, CERT_FILE].map(|file| out.join(file));
         let before = files.clone().map(|file| read(&file).unwrap());
-        let renewed = renew(dir, &out, in_days(90)).unwrap();
+        let renewed = renew(dir, &out, &[], in_days(90)).unwrap();
         assert_eq!((&renewed.name, renewed.role), (&node.name, Role::Node));
         let after = files.map(|file| read(&file).unwrap());
         assert!(after[0] == before[0] && after[1] != before[1]);
-        let error = renew(dir, &dir.join("nobody"), in_days(90)).unwrap_err();
+        let error = renew(dir, &dir.join("nobody"), &[], in_days(90)).unwrap_err();
         assert!(error.to_string().contains("cert.pem"), "{error}");
     }
 
@@ -458,11 +437,11 @@ mod tests {
     fn a_broken_authority_is_named() {
         let folder = tempfile::tempdir().unwrap();
         let node = subject("a:1", Role::Node);
-        let error = issue(folder.path(), &node, &folder.path().join("x")).unwrap_err();
+        let error = issue(folder.path(), &node, &[], &folder.path().join("x")).unwrap_err();
         assert!(error.to_string().contains("ca.pem"), "{error}");
         init(folder.path()).unwrap();
         fs::write(folder.path().join(CA_KEY_FILE), "junk").unwrap();
-        let error = issue(folder.path(), &node, &folder.path().join("x")).unwrap_err();
+        let error = issue(folder.path(), &node, &[], &folder.path().join("x")).unwrap_err();
         assert!(
             error.to_string().contains("ca-key.pem: not a private key"),
             "{error}"

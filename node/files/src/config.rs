@@ -156,7 +156,6 @@ impl Stored<'_> {
 
 impl Config {
     /// The address of the DHT API, unless `local_clients = password` closes it.
-    #[doc(hidden)]
     #[must_use]
     pub fn open_api_address(&self) -> Option<SocketAddr> {
         self.trusts_local_clients.then_some(self.api_address)
@@ -179,7 +178,6 @@ impl Config {
     }
 
     /// The same with the defaults for `host` and for the data folder.
-    #[doc(hidden)]
     pub fn load_on(
         host: &Host,
         stored: Stored<'_>,
@@ -220,7 +218,6 @@ impl Config {
         Ok(Self { settings, ..config })
     }
 
-    #[doc(hidden)]
     pub const fn sizes(&self) -> Sizes {
         Sizes {
             shards: self.shards,
@@ -279,19 +276,16 @@ impl Config {
     }
 
     /// The address `key` as written, because parsing replaces a host name by its address.
-    #[doc(hidden)]
     pub fn name_in(&self, key: &str) -> Option<NodeName> {
         NodeName::parse(&self.settings.get(key)?.text).ok()
     }
 
     /// The path in a setting that has no field here, unless it is blank.
-    #[doc(hidden)]
     pub fn path_in(&self, key: &str) -> Option<PathBuf> {
         let text = &self.settings.get(key)?.text;
         (!text.is_empty()).then(|| text.into())
     }
 
-    #[doc(hidden)]
     pub fn script_time_max(&self) -> Option<Duration> {
         parse_duration(&self.settings.get("script_time_max")?.text)
     }
@@ -354,13 +348,11 @@ impl Config {
     }
 
     /// Whether the serving host answers reads from leases.
-    #[doc(hidden)]
     pub fn has_leased_reads(&self) -> bool {
         !self.has_local_reads() && self.has_word("reads", "leased")
     }
 
     /// The word that the setting `reads` stands for.
-    #[doc(hidden)]
     pub fn reads(&self) -> &'static str {
         if self.has_local_reads() {
             "local"
@@ -379,7 +371,6 @@ impl Config {
     }
 
     /// Whether a shard may read from a sleeping one.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_visits(&self) -> bool {
         !self.has_word("visits", "off")
@@ -436,7 +427,6 @@ impl Config {
     }
 
     /// Whether the node chooses the value of `key`.
-    #[doc(hidden)]
     pub fn is_auto(&self, key: &str) -> bool {
         self.settings.get(key).is_some_and(Setting::is_auto)
     }
@@ -550,7 +540,6 @@ pub const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 const AUTO: &str = "auto";
 
 /// The codes of the words of `bootstrap_expect`, above all its numbers.
-#[doc(hidden)]
 pub const EXPECT_ALL: usize = usize::MAX;
 const EXPECT_NEVER: usize = usize::MAX - 1;
 const EXPECT_NOW: usize = usize::MAX - 2;

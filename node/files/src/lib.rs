@@ -6,8 +6,6 @@
 //!
 //! This code runs at a start, at a reload and in commands. Loops over records are in `chordite-data`.
 
-#![doc(hidden)]
-
 pub mod ca;
 pub mod config;
 pub mod disk;

@@ -104,7 +104,6 @@ impl Identity {
 
     /// Reads the files again. If only the certificate for clients is wrong, the present one stays,
     /// and the result has the error.
-    #[doc(hidden)]
     pub fn renewed(&self, config: &Config) -> Result<(Self, Option<TrustError>), TrustError> {
         let links = Self::for_links(config)?;
         let (clients, error) = match ClientIdentity::of(config) {
@@ -353,7 +352,7 @@ mod tests {
             ring: ring.into(),
             expires: ca::in_days(1),
         };
-        ca::issue(&dir.join(ca), &subject, &dir.join(out)).unwrap();
+        ca::issue(&dir.join(ca), &subject, &[], &dir.join(out)).unwrap();
     }
 
     /// Loads a configuration in which line 1 names the key, 3 the certificate and 4 the CA.
@@ -479,7 +478,7 @@ mod tests {
             ring: "chordite".into(),
             expires: SystemTime::now() - Duration::from_secs(90),
         };
-        ca::issue(&dir.join("ca"), &subject, &dir.join("old")).unwrap();
+        ca::issue(&dir.join("ca"), &subject, &[], &dir.join("old")).unwrap();
         let error = check(dir, "old/key.pem", "old/cert.pem", "node/ca.pem").unwrap_err();
         assert!(
             error.starts_with("node.ini:3: hostcert = old/cert.pem: "),

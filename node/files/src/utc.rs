@@ -6,7 +6,6 @@ use std::time::{Duration, UNIX_EPOCH};
 use time::UtcDateTime;
 
 /// The time since 1970.
-#[doc(hidden)]
 #[inline]
 pub fn wall_clock() -> Duration {
     UNIX_EPOCH.elapsed().unwrap_or_default()

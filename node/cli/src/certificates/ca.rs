@@ -149,7 +149,7 @@ impl Ca {
                     ring,
                     expires,
                 };
-                ca::issue(&dir, &subject, &out)?;
+                ca::issue(&dir, &subject, &[], &out)?;
                 let files = format!("{0}/key.pem, {0}/cert.pem and {0}/ca.pem", out.display());
                 (written(&files, &subject), json)
             }
@@ -210,7 +210,7 @@ impl Ca {
                 days,
                 json,
             } => {
-                let subject = ca::renew(&dir, &out, ca::in_days(days))?;
+                let subject = ca::renew(&dir, &out, &[], ca::in_days(days))?;
                 let file = format!("{}/cert.pem", out.display());
                 (written(&file, &subject), json)
             }

@@ -116,7 +116,7 @@ impl Serve {
             .as_ref()
             .filter(|dir| config.work().is_some() && dir.exists())
         {
-            folder::examine_for(dir, &config).map_err(|error| unusable(dir, &error))?;
+            folder::examine(dir, &config).map_err(|error| unusable(dir, &error))?;
         }
         crate::certificates::ca::work_for_node(&config)?;
         allocator::fit(&config);

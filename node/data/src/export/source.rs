@@ -144,8 +144,8 @@ impl Source {
                 shard,
                 is_salvage: false,
             };
-            let read = reading::read_with_key(&path, config, self.key, watch, &mut sink)
-                .map_err(failed)?;
+            let read =
+                reading::read_shard(&path, config, self.key, watch, &mut sink).map_err(failed)?;
             let start = read
                 .outcome
                 .map_err(|error| failed(RewriteError::Recovery { shard, error }))?;

@@ -35,16 +35,6 @@ pub(crate) fn segment_bytes(path: &Path) -> Result<u64, RewriteError> {
 pub fn read_shard(
     path: &Path,
     config: RecoveryConfig,
-    watch: &mut Watch<'_>,
-    sink: impl FnMut(&Entry<'_>) -> Result<(), String>,
-) -> Result<ShardRead, RewriteError> {
-    read_with_key(path, config, None, watch, sink)
-}
-
-/// Reads a log that may be encrypted, like [`read_shard`].
-pub fn read_with_key(
-    path: &Path,
-    config: RecoveryConfig,
     key: Option<MasterKey>,
     watch: &mut Watch<'_>,
     mut sink: impl FnMut(&Entry<'_>) -> Result<(), String>,
@@ -56,7 +46,6 @@ pub fn read_with_key(
 
 /// Reads a log, and also finds a delta without its base, as a starting node does. For that it reads a log
 /// with deltas again, and keeps only the values that they change in memory.
-#[doc(hidden)]
 pub fn verify(
     path: &Path,
     config: RecoveryConfig,
@@ -65,7 +54,7 @@ pub fn verify(
     now: Now,
 ) -> Result<ShardRead, RewriteError> {
     let (mut changed, mut stamp) = (HashSet::new(), 0);
-    let found = read_with_key(path, config.clone(), key, watch, |entry| {
+    let found = read_shard(path, config.clone(), key, watch, |entry| {
         if let Entry::Record(record) = entry {
             changed.extend(record.is_delta().then_some(record.key));
         }

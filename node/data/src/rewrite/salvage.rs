@@ -49,7 +49,7 @@ pub struct Salvaged {
 impl Salvage {
     /// Reads the data folder at `dir`, which the caller has locked. It writes nothing. The new
     /// generation gets the same key.
-    pub fn examine_with_key(
+    pub fn examine(
         dir: &Path,
         manifest: &Manifest,
         layout: &Layout,
@@ -65,7 +65,7 @@ impl Salvage {
             losses.extend(found.map(|range| Loss { shard, range }));
             // A starting node decides whether there is damage at all.
             let config = layout.recovery(shard, false);
-            let outcome = reading::read_with_key(&path, config, key, watch, |_| Ok(()))?.outcome;
+            let outcome = reading::read_shard(&path, config, key, watch, |_| Ok(()))?.outcome;
             match outcome {
                 Ok(_) => losses.truncate(known),
                 Err(RecoveryError::Damaged(range)) if losses.len() == known => {

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
+use files::config::Config;
 use files::exit::Exit;
 use proto::key::Key;
 use proto::membership::{HardState, Term};
@@ -26,7 +27,7 @@ use super::salvage::Salvage;
 use super::watch::{Progress, Watch};
 use super::writing::Writer;
 use super::{Layout, RewriteError, reading, reshard};
-use crate::folder::{DataFolder, Owner};
+use crate::folder::DataFolder;
 use crate::hard_states::HardStates;
 use crate::keys::Keys;
 use crate::manifest::{Manifest, generation_path};
@@ -59,11 +60,10 @@ fn layout(shards: u8) -> Layout {
     }
 }
 
-fn owner(shards: u8) -> Owner {
-    Owner {
-        node: "a:1".into(),
-        ring: "dev".into(),
+fn owner(shards: u8) -> Config {
+    Config {
         shards,
+        ..Config::defaults()
     }
 }
 
@@ -160,7 +160,7 @@ fn read_all(dir: &Path) -> Result<(Seen, Buried), RecoveryError> {
             shard,
             is_salvage: false,
         };
-        let found = reading::read_with_key(
+        let found = reading::read_shard(
             &path,
             config,
             KEYS.stored(&manifest).unwrap(),
@@ -252,7 +252,10 @@ fn every_record_finds_its_new_shard() {
         assert_eq!(records, seen.len() as u64);
         assert_eq!(read_all(dir.path()).unwrap(), all, "{shards} shards");
     }
-    assert_eq!(names(dir.path()), ["lock", "manifest.json", "wal-5"]);
+    assert_eq!(
+        names(dir.path()),
+        ["lock", "manifest.json", "minority", "wal-5"]
+    );
 }
 
 #[test]
@@ -335,7 +338,10 @@ fn cut_short_at_any_operation_the_old_generation_or_the_new_one_is_whole() {
         let manifest = Manifest::read(dir.path()).unwrap().unwrap();
         generations.push(manifest.generation);
         let wal = format!("wal-{}", manifest.generation);
-        assert_eq!(names(dir.path()), ["lock", "manifest.json", &wal]);
+        assert_eq!(
+            names(dir.path()),
+            ["lock", "manifest.json", "minority", &wal]
+        );
         if manifest.shards != 2 {
             let mut tell = |_: &Progress| Ok(());
             resharded(dir.path(), 2, &mut Watch::new(&mut tell)).unwrap();
@@ -361,7 +367,7 @@ fn examine(dir: &Path, watch: &mut Watch<'_>) -> Result<Salvage, RewriteError> {
         memory_max: u64::MAX,
         ..layout(manifest.shards)
     };
-    Salvage::examine(dir, &manifest, &all, watch)
+    Salvage::examine(dir, &manifest, &all, None, watch)
 }
 
 fn salvaged(dir: &Path, watch: &mut Watch<'_>) -> Result<Option<PathBuf>, RewriteError> {
@@ -509,7 +515,7 @@ fn ranks_survive_other_shards_without_the_records_at_their_positions() {
     let mut found = HardStates::default();
     for (shard, path) in Generation::new(dir.path(), 1, 3).shards() {
         let config = layout(3).recovery(shard, false);
-        let read = reading::read_shard(&path, config, &mut watch, |entry| {
+        let read = reading::read_shard(&path, config, None, &mut watch, |entry| {
             found.apply(entry);
             Ok(())
         });
@@ -547,7 +553,7 @@ fn the_last_hard_states_survive_other_shards_and_a_bad_byte() {
     let mut found = BTreeMap::new();
     for (shard, path) in Generation::new(dir.path(), 2, 3).shards() {
         let config = layout(3).recovery(shard, false);
-        let read = reading::read_shard(&path, config, &mut watch, |entry| {
+        let read = reading::read_shard(&path, config, None, &mut watch, |entry| {
             let Entry::HardState(entry) = entry else {
                 panic!("{entry:?}")
             };
@@ -590,7 +596,7 @@ fn encryption_is_switched_on_changed_and_off_whenever_the_rewrite_is_cut_short()
                     stored(dir.path()),
                     names(dir.path()).len()
                 ),
-                (&seen, key, 3),
+                (&seen, key, 4),
                 "operation {limit}"
             );
             if is_done {

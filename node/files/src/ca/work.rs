@@ -12,8 +12,8 @@ use proto::work::{self, Proof, Puzzle};
 use rcgen::{KeyPair, PublicKeyData as _, SanType};
 
 use super::{
-    CA_CERT_FILE, CERT_FILE, CaError, KEY_FILE, Subject, first_certificate, in_days, leaf_with_uri,
-    read, replace, signing_key, unusable, write_new,
+    CA_CERT_FILE, CERT_FILE, CaError, KEY_FILE, Subject, first_certificate, in_days, leaf, read,
+    replace, signing_key, unusable, write_new,
 };
 use crate::config::Config;
 use crate::disk::make_folder;
@@ -112,9 +112,7 @@ impl<'a> Work<'a> {
         let proof = kept
             .filter(|it| puzzle.is_solved_by(*it))
             .unwrap_or_else(|| search(&puzzle, difficulty, tell));
-        // An open ring may have members of any version, and older ones read no percent-encoding.
-        let own = identity::uri(&self.subject.ring, &self.subject.name, self.subject.role);
-        let mut params = leaf_with_uri(&self.subject, &[], own)?;
+        let mut params = leaf(&self.subject, &[])?;
         params
             .subject_alt_names
             .push(SanType::URI(proof.uri().try_into()?));

@@ -17,7 +17,6 @@ pub const fn resident_sum(memory_max: u64, buffers_max: u64) -> u64 {
 }
 
 /// Adds the memory of further shards to [`resident_sum`].
-#[doc(hidden)]
 #[must_use]
 pub const fn resident_of_shards(memory_max: u64, buffers_max: u64, shards: u8) -> u64 {
     resident_sum(memory_max, buffers_max) + further_shards_bytes(shards)

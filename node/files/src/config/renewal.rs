@@ -6,7 +6,6 @@ use super::{Config, keys, relations};
 
 /// The result of reading the configuration again.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub struct Renewal {
     /// The configuration that the node uses from now on.
     pub config: Config,
@@ -20,7 +19,6 @@ impl Config {
     /// Combines this configuration with those keys of `new` that a running node can change.
     ///
     /// Fails when the new values do not fit to the old ones of keys that need a restart.
-    #[doc(hidden)]
     pub fn renewed(&self, new: &Self) -> Result<Renewal, ConfigError> {
         // Otherwise local programs would go on without the password that the operator has just set.
         if !new.is_named("local_clients")

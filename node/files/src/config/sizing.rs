@@ -3,8 +3,6 @@
 //! The records get their memory first, because a full node does not start with less than it had. So
 //! more cores never lower `memory_max`. The shards come next, and the buffers get the rest.
 
-#![doc(hidden)]
-
 use storage::store::SLOT_TABLE_BYTES;
 
 use super::memory::{self, BUFFERS_BYTES_PER_SHARD};

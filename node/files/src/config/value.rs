@@ -206,7 +206,6 @@ pub(super) fn parse_sync(text: &str) -> Result<SyncPolicy, &'static str> {
 }
 
 /// The text that [`parse_sync`] reads back.
-#[doc(hidden)]
 pub fn show_sync(policy: SyncPolicy) -> String {
     match policy {
         SyncPolicy::Always => "always".into(),
@@ -223,7 +222,6 @@ pub(super) fn sync_allowed() -> String {
 }
 
 /// 32 bytes, or their hexadecimal digits.
-#[doc(hidden)]
 pub fn parse_key(text: &[u8]) -> Option<MasterKey> {
     text.try_into()
         .or_else(|_| hex::FromHex::from_hex(text))

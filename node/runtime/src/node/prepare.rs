@@ -105,7 +105,7 @@ pub(crate) fn prepare(config: &Config) -> Result<Prepared, ServeError> {
 }
 
 fn data(config: &Config, path: &Path) -> Result<DataFolder, ServeError> {
-    DataFolder::open_for(path, config).map_err(|error| {
+    DataFolder::open(path, config).map_err(|error| {
         // An existing folder may have values, which another one would lack.
         let exists =
             matches!(error, DataFolderError::Elsewhere { .. }) || path.try_exists().unwrap_or(true);

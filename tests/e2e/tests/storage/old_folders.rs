@@ -432,7 +432,7 @@ fn records(dir: &Path, layout: &Layout) -> Vec<(String, Option<Vec<u8>>)> {
             shard,
             is_salvage: false,
         };
-        let read = reading::read_shard(&path, config, &mut Watch::new(&mut tell), |entry| {
+        let read = reading::read_shard(&path, config, None, &mut Watch::new(&mut tell), |entry| {
             if let Entry::Record(record) = entry {
                 let head = Record {
                     value: None,

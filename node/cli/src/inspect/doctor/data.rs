@@ -119,7 +119,7 @@ fn manifest(
     dir: &Path,
     node: Option<&Process>,
 ) -> Result<Option<Manifest>, DataFolderError> {
-    let examined = folder::examine_for(dir, config);
+    let examined = folder::examine(dir, config);
     if matches!(examined, Err(DataFolderError::Locked { .. }))
         && node.is_some_and(|it| it.has_open(&dir.join(running::LOCK_FILE)))
         && let Some(manifest) = Manifest::read(dir)?
@@ -219,7 +219,7 @@ mod tests {
     #[test]
     fn a_folder_is_judged_by_its_owner_its_shards_and_its_lock() {
         let dir = tempfile::tempdir().unwrap();
-        let taken = DataFolder::open_for(dir.path(), &config(1)).unwrap();
+        let taken = DataFolder::open(dir.path(), &config(1)).unwrap();
         let in_use = &examine(&config(1), dir.path(), None)[0];
         assert_eq!(in_use.verdict, Verdict::Fail(Exit::Data));
         assert!(

@@ -51,18 +51,18 @@ impl RebuildManifest {
         let mut config = config.unwrap_or_else(Config::defaults);
         config.advertise = self.advertise.clone().unwrap_or(config.advertise);
         config.ring = self.ring.clone().unwrap_or(config.ring);
-        let mut choices = Choices::default();
-        choices.format = self.format;
-        choices.generation = self.generation;
-        choices.virtual_nodes = self.virtual_nodes;
-        choices.is_forced = self.force;
-        choices.is_dry_run = self.dry_run;
+        let choices = Choices {
+            format: self.format,
+            generation: self.generation,
+            virtual_nodes: self.virtual_nodes,
+            is_forced: self.force,
+            is_dry_run: self.dry_run,
+        };
         let Rebuilt {
             manifest,
             assumes_virtual_nodes,
             assumes_shards,
             kept,
-            ..
         } = meter::watch(|watch| rebuild(&dir, &config, keys, choices, watch))
             .map_err(|error| unusable(&dir, &error, error.exit()))?;
 

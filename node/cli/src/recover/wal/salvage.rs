@@ -89,7 +89,7 @@ impl Salvage {
     fn salvage(&self, folder: &LockedFolder, watch: &mut Watch<'_>) -> Result<Report, Failure> {
         let (dir, manifest) = (folder.path(), folder.manifest());
         let layout = layout(folder)?;
-        let reading = Reading::examine_with_key(dir, manifest, &layout, folder.key, watch)?;
+        let reading = Reading::examine(dir, manifest, &layout, folder.key, watch)?;
         let mut report = Report::of(folder, &reading);
         if self.dry_run || report.outcome == Outcome::NothingToDo {
             return Ok(report);

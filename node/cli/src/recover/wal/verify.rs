@@ -2,7 +2,7 @@
 //! node stops at the first damage; a second pass, as for a salvage, then finds the rest.
 
 use clap::Args;
-use data::rewrite::reading::{ShardRead, list, read_with_key, verify};
+use data::rewrite::reading::{ShardRead, list, read_shard, verify};
 use data::rewrite::recovery_exit;
 use data::rewrite::watch::{Phase, Watch};
 use data::segments::Listing;
@@ -106,13 +106,11 @@ impl Report {
             let found = verify(&path, config(false), folder.key, watch, now)?;
             // A recovery stops at the first damage; a salvage reads on and finds all of it.
             let all = match &found.outcome {
-                Err(RecoveryError::Damaged(_)) => Some(read_with_key(
-                    &path,
-                    config(true),
-                    folder.key,
-                    watch,
-                    |_| Ok(()),
-                )?),
+                Err(RecoveryError::Damaged(_)) => {
+                    Some(read_shard(&path, config(true), folder.key, watch, |_| {
+                        Ok(())
+                    })?)
+                }
                 _ => None,
             };
             let mut report = ShardReport::of(shard, &found, all.as_ref());

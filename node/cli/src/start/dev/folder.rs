@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use data::folder::{DataFolderError, Owner};
+use data::folder::DataFolderError;
 use data::{folder, mode};
 use files::config::{Config, Minority, edit};
 use files::exit::Exit;
@@ -38,13 +38,13 @@ impl Folder {
     /// Fails if nodes of the ring in this folder are running, because a start would overwrite their
     /// files.
     pub(super) fn refuse_running(&self) -> Result<(), Failure> {
-        let owner = Owner::of(&Config::defaults());
+        let any = Config::defaults();
         for entry in fs::read_dir(&self.path).map_err(|error| cannot_use(&self.path, &error))? {
             let node = entry
                 .map_err(|error| cannot_use(&self.path, &error))?
                 .path();
             let data = node.join("data");
-            if let Err(DataFolderError::Locked { pid }) = folder::examine(&data, &owner) {
+            if let Err(DataFolderError::Locked { pid }) = folder::examine(&data, &any) {
                 let (node, pid) = (node.display(), pid.trim());
                 let why = format!("the ring in this folder is running: process {pid} uses {node}");
                 return Err(Failure::new(Exit::Data, why));

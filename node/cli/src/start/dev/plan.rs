@@ -247,7 +247,7 @@ fn issue(ca: &Path, ring: &str, name: &NodeName, role: Role, out: &Path) -> Resu
         ring: ring.into(),
         expires: ca::in_days(IDENTITY_DAYS),
     };
-    Ok(ca::issue(ca, &subject, out)?)
+    Ok(ca::issue(ca, &subject, &[], out)?)
 }
 
 fn address(port: u16) -> String {

@@ -239,7 +239,7 @@ impl Change<'_> {
                 expires: self.expires,
             };
             let hosts = self.plan.with(&Settings::new(), &self.san).san;
-            return Ok(ca::issue_with_hosts(&authority, &subject, &hosts, &out)?);
+            return Ok(ca::issue(&authority, &subject, &hosts, &out)?);
         }
         let keep = if is_named {
             Keep::Revocations
@@ -257,7 +257,7 @@ impl Change<'_> {
         if !self.san.iter().all(|it| own.hosts.contains(it)) {
             let end = SystemTime::UNIX_EPOCH
                 + Duration::from_secs(own.not_after_s.try_into().unwrap_or(0));
-            ca::renew_with_hosts(&authority, &out, &self.san, self.expires.max(end))?;
+            ca::renew(&authority, &out, &self.san, self.expires.max(end))?;
         }
         Ok(())
     }

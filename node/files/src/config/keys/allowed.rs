@@ -35,7 +35,6 @@ impl Key {
     }
 
     /// The allowed values, for a page that explains their syntax once.
-    #[doc(hidden)]
     #[must_use]
     pub fn allowed_in_brief(&self) -> String {
         match self.kind {
