@@ -11,7 +11,6 @@ use files::config::{Config, Minority};
 use files::disk::{inherit_owner, is_full, make_folder, make_shard_folder, private_file};
 use files::exit::Exit;
 use files::killed;
-use proto::chord::Seconding;
 use proto::founding_id::FoundingId;
 use proto::message::level::FormatLevel;
 use thiserror::Error;
@@ -32,10 +31,6 @@ use super::survey::{Sample, Survey};
 pub struct DataFolder {
     path: PathBuf,
     manifest: Manifest,
-    /// The levels that the folder had when it was opened.
-    pub rank_level: FormatLevel,
-    pub delta_level: FormatLevel,
-    pub seconding: Seconding,
     /// The founding of its ring, if a node has opened the folder and was not blank.
     pub founding: Option<FoundingId>,
     is_new: bool,
@@ -85,6 +80,13 @@ pub enum DataFolderError {
     /// The manifest cannot be used.
     #[error(transparent)]
     Manifest(#[from] ManifestError),
+    #[error("cannot read {FILE}: there is no such file, so this is not the data_dir of a node")]
+    NoManifest,
+    /// A manifest without a level contradicts this fact about the log.
+    #[error(
+        "cannot use {FILE}: it does not fit the log, which {0}: run `chordite wal rebuild-manifest`"
+    )]
+    Misfit(&'static str),
     /// The data belongs to another node.
     #[error(
         "it has the data of node {found} (manifest.json), this node is {own}: set another folder, \
@@ -205,9 +207,6 @@ impl DataFolder {
         }
         Ok(Self {
             path: path.to_path_buf(),
-            rank_level: manifest.rank_level(path)?,
-            delta_level: manifest.delta_level(path)?,
-            seconding: super::manifest::seconding(path)?,
             founding,
             manifest,
             is_new,
@@ -228,9 +227,6 @@ impl DataFolder {
         Ok(Self {
             _lock: lock,
             path: path.to_path_buf(),
-            rank_level: manifest.rank_level(path)?,
-            delta_level: manifest.delta_level(path)?,
-            seconding: super::manifest::seconding(path)?,
             founding: None,
             manifest,
             is_new: false,
@@ -256,9 +252,7 @@ impl DataFolder {
 
     /// Reads the manifest again after it was replaced.
     pub fn reload(&mut self) -> Result<(), DataFolderError> {
-        let manifest = Manifest::read(&self.path)?;
-        let missing = || failed("read manifest.json")(io::ErrorKind::NotFound.into());
-        self.manifest = manifest.ok_or_else(missing)?;
+        self.manifest = Manifest::read(&self.path)?.ok_or(DataFolderError::NoManifest)?;
         Ok(())
     }
 
@@ -314,7 +308,7 @@ pub(super) fn share(path: &Path) -> Result<(Manifest, Option<File>), DataFolderE
     Ok((manifest, lock))
 }
 
-/// Refuses a manifest without a level unless an older version can have written its log: such a node
+/// Refuses a manifest without a level unless its log is from before format 3 too: its node
 /// would run with format 2. Returns whether the log was read and fits.
 fn check_against_log(path: &Path, manifest: &Manifest) -> Result<bool, DataFolderError> {
     if has_level(path) {
@@ -340,8 +334,7 @@ fn check_against_log(path: &Path, manifest: &Manifest) -> Result<bool, DataFolde
             survey => return Ok(survey.is_ok()),
         },
     };
-    let why = format!("it does not fit the log, which {fact}: run `chordite wal rebuild-manifest`");
-    Err(failed(format!("use {FILE}"))(io::Error::other(why)))
+    Err(DataFolderError::Misfit(fact))
 }
 
 fn check_level(manifest: &Manifest, config: &Config) -> Result<(), DataFolderError> {
@@ -409,9 +402,7 @@ fn existing_manifest(path: &Path, owner: Option<&Owner>) -> Result<Manifest, Dat
     if manifest.is_none() && path.is_dir() {
         refuse_segments(path)?;
     }
-    let why = "there is no such file, so this is not the data_dir of a node";
-    manifest
-        .ok_or_else(|| failed(format!("read {FILE}"))(io::Error::new(io::ErrorKind::NotFound, why)))
+    manifest.ok_or(DataFolderError::NoManifest)
 }
 
 /// The manifest, if there is one. It is an error if it names another owner.

@@ -35,7 +35,7 @@ pub struct Manifest {
     pub shards: u8,
     /// The generation in use.
     pub generation: u64,
-    /// The format level. Versions without format 3 neither write nor read it.
+    /// The format level. A folder from before format 3 does not state it.
     #[serde(with = "LevelName", default = "compatible")]
     pub level: FormatLevel,
     /// Whether the node has stored [`FormatLevel::Founding`], whichever level it has now.
@@ -47,44 +47,23 @@ pub struct Manifest {
     /// Identifies the key of an encrypted generation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_check: Option<String>,
-}
-
-/// The whole file: a manifest, and the fields that came after its type was released.
-#[derive(Serialize)]
-struct Stored<'a> {
-    #[serde(flatten)]
-    manifest: &'a Manifest,
-    #[serde(flatten)]
-    later: LaterFields,
-}
-
-#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LaterFields {
     /// Only a node whose settings allow ranks writes this.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    rank_level: Option<NamedLevel>,
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        with = "optional_level"
+    )]
+    pub rank_level: Option<FormatLevel>,
     /// Only a node of a ring with an authority writes this.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    delta_level: Option<NamedLevel>,
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        with = "optional_level"
+    )]
+    pub delta_level: Option<FormatLevel>,
     /// Only a founder that others have voted for writes this.
     #[serde(default, skip_serializing_if = "is_needless", with = "SecondingName")]
-    second_host: Seconding,
-}
-
-impl LaterFields {
-    pub fn new(rank_level: Option<FormatLevel>, delta_level: Option<FormatLevel>) -> Self {
-        Self {
-            rank_level: rank_level.map(NamedLevel),
-            delta_level: delta_level.map(NamedLevel),
-            second_host: Seconding::Needless,
-        }
-    }
-
-    #[must_use]
-    pub const fn with_seconding(mut self, seconding: Seconding) -> Self {
-        self.second_host = seconding;
-        self
-    }
+    pub second_host: Seconding,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -103,9 +82,6 @@ fn is_needless(seconding: &Seconding) -> bool {
     *seconding == Seconding::Needless
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-struct NamedLevel(#[serde(with = "LevelName")] FormatLevel);
-
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "FormatLevel", rename_all = "lowercase")]
 enum LevelName {
@@ -114,6 +90,28 @@ enum LevelName {
     New,
     Compatible,
     Upgraded,
+}
+
+mod optional_level {
+    use serde::{Deserializer, Serializer};
+
+    use super::{FormatLevel, LevelName};
+
+    pub(super) fn serialize<S: Serializer>(
+        level: &Option<FormatLevel>,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        match level {
+            Some(level) => LevelName::serialize(level, to),
+            None => to.serialize_none(),
+        }
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Option<FormatLevel>, D::Error> {
+        LevelName::deserialize(from).map(Some)
+    }
 }
 
 const fn compatible() -> FormatLevel {
@@ -143,8 +141,8 @@ pub enum ManifestError {
 /// The version of the layout that is written and read, logs included.
 pub const FORMAT: u32 = 2;
 
-/// The version of a folder whose logs may have entries of format 3. An older node would take these
-/// for damage, and refuses the folder by this number.
+/// The version of a folder whose logs may have entries of format 3. A program without that format
+/// would take these for damage, and refuses the folder by this number.
 pub const FORMAT_UPGRADED: u32 = 3;
 
 /// The version of a folder whose logs may have ranks.
@@ -169,6 +167,9 @@ impl Manifest {
             founder: false,
             virtual_nodes: None,
             key_check: None,
+            rank_level: None,
+            delta_level: None,
+            second_host: Seconding::Needless,
         }
     }
 
@@ -185,27 +186,16 @@ impl Manifest {
             return Err(ManifestError::OtherFormat { found: format });
         }
         let manifest: Self = serde_json::from_str(&text).map_err(malformed)?;
-        serde_json::from_str::<LaterFields>(&text).map_err(malformed)?;
         if manifest.shards == 0 {
             return Err(ManifestError::Malformed("`shards` starts at 1".into()));
         }
         Ok(Some(manifest))
     }
 
-    /// Writes the manifest of the folder `dir`, so that it survives a power cut. The later levels
-    /// in the file stay.
+    /// Writes the manifest of the folder `dir`, so that it survives a power cut.
     pub fn write(&self, dir: &Path) -> Result<(), ManifestError> {
-        self.write_with(dir, stored_later(dir)?)
-    }
-
-    /// The same with other levels.
-    pub(super) fn write_with(&self, dir: &Path, later: LaterFields) -> Result<(), ManifestError> {
         let fresh = dir.join(FRESH_FILE);
-        let stored = Stored {
-            manifest: self,
-            later,
-        };
-        let mut text = serde_json::to_vec_pretty(&stored).map_err(io::Error::from)?;
+        let mut text = serde_json::to_vec_pretty(self).map_err(io::Error::from)?;
         text.push(b'\n');
         let mut file = private_file(&fresh, true)?;
         file.write_all(&text)?;
@@ -215,19 +205,21 @@ impl Manifest {
         Ok(())
     }
 
-    /// The rank level of the folder `dir`, which has this manifest.
-    pub fn rank_level(&self, dir: &Path) -> Result<FormatLevel, ManifestError> {
-        Ok(self.later_level(stored_later(dir)?.rank_level, FORMAT_RANKED))
+    /// The level of format 4, also if the file does not state it.
+    #[must_use]
+    pub fn ranks(&self) -> FormatLevel {
+        self.level_of(FORMAT_RANKED, self.rank_level)
     }
 
-    /// The delta level of the folder `dir`, which has this manifest.
-    pub fn delta_level(&self, dir: &Path) -> Result<FormatLevel, ManifestError> {
-        Ok(self.later_level(stored_later(dir)?.delta_level, FORMAT_DELTAS))
+    /// The level of format 5, also if the file does not state it.
+    #[must_use]
+    pub fn deltas(&self) -> FormatLevel {
+        self.level_of(FORMAT_DELTAS, self.delta_level)
     }
 
-    fn later_level(&self, stored: Option<NamedLevel>, format: u32) -> FormatLevel {
-        match (stored, self.level) {
-            (Some(NamedLevel(level)), _) => level,
+    fn level_of(&self, format: u32, stated: Option<FormatLevel>) -> FormatLevel {
+        match (stated, self.level) {
+            (Some(level), _) => level,
             (None, FormatLevel::Joining) => FormatLevel::Joining,
             _ if self.format == format => FormatLevel::New,
             // The node was in a ring without this format.
@@ -288,63 +280,64 @@ impl Manifest {
     }
 }
 
-/// Whether the manifest in `dir` states a level. If not, an older version or a person has written it.
+/// Whether the manifest in `dir` states a level. If not, it is from before format 3, or a person has
+/// written it.
 pub(super) fn has_level(dir: &Path) -> bool {
-    let text = input::text(&dir.join(FILE)).unwrap_or_default();
-    serde_json::from_str(&text).is_ok_and(|it: serde_json::Value| it.get("level").is_some())
+    has_field(dir, "level")
 }
 
 /// Whether the manifest in `dir` shows that its node has run with `minority = refuse`.
 pub(super) fn shows_ranks(dir: &Path) -> bool {
-    stored_later(dir).is_ok_and(|it| it.rank_level.is_some())
+    has_field(dir, "rank_level")
         || matches!(Manifest::read(dir), Ok(Some(it)) if it.format == FORMAT_RANKED)
 }
 
-/// The later levels that the manifest in `dir` states. A missing or malformed file states none.
-fn stored_later(dir: &Path) -> io::Result<LaterFields> {
-    let text = match input::text(&dir.join(FILE)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(LaterFields::default()),
-        text => text?,
-    };
-    Ok(serde_json::from_str(&text).unwrap_or_default())
-}
-
-/// The state of a founder's wait for a second host that the manifest in `dir` states.
-pub(super) fn seconding(dir: &Path) -> Result<Seconding, ManifestError> {
-    Ok(stored_later(dir)?.second_host)
+/// It works on a manifest whose other fields are damaged too.
+fn has_field(dir: &Path, name: &str) -> bool {
+    let text = input::text(&dir.join(FILE)).unwrap_or_default();
+    serde_json::from_str(&text).is_ok_and(|it: serde_json::Value| it.get(name).is_some())
 }
 
 /// Stores the levels of the ring in the folder `dir`, unless it has higher ones. A founding is noted
-/// even then, because another core may have stored the next level first.
+/// even then, because another shard may have stored the next level first.
 pub fn raise_levels(
     dir: &Path,
     level: FormatLevel,
-    later: LaterFields,
+    rank_level: Option<FormatLevel>,
+    delta_level: Option<FormatLevel>,
+    second_host: Seconding,
 ) -> Result<(), ManifestError> {
-    // Every core calls this, and may go on only when the file is durable.
+    // Every shard calls this, and may go on only when the file is durable.
     static WRITING: Mutex<()> = Mutex::new(());
     let _writing = WRITING.lock();
-    let mut manifest = Manifest::read(dir)?.ok_or(io::Error::from(io::ErrorKind::NotFound))?;
-    let founder = manifest.is_founder() || level == FormatLevel::Founding;
-    let stored = stored_later(dir)?;
-    let later = LaterFields {
-        rank_level: stored.rank_level.max(later.rank_level),
-        delta_level: stored.delta_level.max(later.delta_level),
-        second_host: stored.second_host.max(later.second_host),
+    let stored = Manifest::read(dir)?.ok_or(io::Error::from(io::ErrorKind::NotFound))?;
+    let stored = Manifest {
+        founder: stored.is_founder(),
+        ..stored
     };
-    if level <= manifest.level && later == stored && founder == manifest.is_founder() {
+    let mut manifest = Manifest {
+        level: stored.level.max(level),
+        founder: stored.founder || level == FormatLevel::Founding,
+        rank_level: stored.rank_level.max(rank_level),
+        delta_level: stored.delta_level.max(delta_level),
+        second_host: stored.second_host.max(second_host),
+        ..stored.clone()
+    };
+    if manifest == stored {
         return Ok(());
     }
-    manifest.founder = founder;
-    manifest.level = manifest.level.max(level);
-    if later.delta_level.is_some_and(|it| it.0.writes_format()) && level.writes_format() {
+    if manifest
+        .delta_level
+        .is_some_and(FormatLevel::writes_format_3)
+        && level.writes_format_3()
+    {
         manifest.format = FORMAT_DELTAS;
-    } else if later.rank_level.is_some_and(|it| it.0.is_agreed()) {
+    } else if manifest.rank_level.is_some_and(FormatLevel::refuses_old) {
         manifest.format = manifest.format.max(FORMAT_RANKED);
     } else if level.writes_format() {
         manifest.format = manifest.format.max(FORMAT_UPGRADED);
     }
-    manifest.write_with(dir, later)
+    manifest.write(dir)
 }
 
 /// The folder of a generation below `dir`.
@@ -429,6 +422,30 @@ mod tests {
     }
 
     #[test]
+    fn the_words_and_their_order_are_those_of_stored_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let text = r#"{
+  "format": 5,
+  "node": "a:1",
+  "ring": "dev",
+  "shards": 2,
+  "generation": 3,
+  "level": "new",
+  "founder": true,
+  "virtual_nodes": 32,
+  "key_check": "ab",
+  "rank_level": "upgraded",
+  "delta_level": "founding",
+  "second_host": "awaited"
+}
+"#;
+        fs::write(dir.path().join(FILE), text).unwrap();
+        let manifest = Manifest::read(dir.path()).unwrap().unwrap();
+        manifest.write(dir.path()).unwrap();
+        assert_eq!(fs::read_to_string(dir.path().join(FILE)).unwrap(), text);
+    }
+
+    #[test]
     fn what_was_not_written_here_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         for (text, want) in [
@@ -472,7 +489,7 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             Manifest::first("a:1", "dev", 2).write(dir.path()).unwrap();
             for level in levels {
-                raise_levels(dir.path(), level, LaterFields::new(None, None)).unwrap();
+                raise_levels(dir.path(), level, None, None, Seconding::Needless).unwrap();
             }
             let manifest = Manifest::read(dir.path()).unwrap().unwrap();
             assert_eq!((manifest.level, manifest.is_founder()), (New, is_founder));
@@ -487,7 +504,7 @@ mod tests {
         let stored = || {
             let manifest = Manifest::read(dir).unwrap().unwrap();
             manifest.write(dir).unwrap();
-            (manifest.format, manifest.rank_level(dir).unwrap())
+            (manifest.format, manifest.ranks())
         };
         Manifest::first("a:1", "dev", 2).write(dir).unwrap();
         assert_eq!(stored(), (2, Joining));
@@ -496,7 +513,7 @@ mod tests {
             (New, Some(Upgraded), (4, Upgraded)),
             (Upgraded, Some(Compatible), (4, Upgraded)),
         ] {
-            raise_levels(dir, level, LaterFields::new(rank_level, None)).unwrap();
+            raise_levels(dir, level, rank_level, None, Seconding::Needless).unwrap();
             assert_eq!(stored(), wanted);
         }
     }

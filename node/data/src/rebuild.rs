@@ -146,6 +146,17 @@ pub fn rebuild(
         .virtual_nodes
         .or_else(|| virtual_nodes(&survey, config));
     let usual = NonZeroU16::new(config.virtual_nodes).filter(|_| level != FormatLevel::Compatible);
+    // A log without ranks may belong to either kind of ring, so the node has to ask its peers.
+    let rank_level = if survey.has_ranks {
+        Some(FormatLevel::New)
+    } else {
+        config.allows_ranks().then_some(FormatLevel::Joining)
+    };
+    let delta_level = match level {
+        _ if survey.has_format_5 => level.min(FormatLevel::New),
+        FormatLevel::Founding => FormatLevel::Founding,
+        _ => FormatLevel::Joining,
+    };
     let mut rebuilt = Rebuilt {
         manifest: Manifest {
             format: if survey.has_format_5 {
@@ -160,6 +171,8 @@ pub fn rebuild(
             founder: level == FormatLevel::Founding,
             virtual_nodes: known.or(usual),
             key_check: keys::check(key),
+            rank_level,
+            delta_level: Some(delta_level),
             ..blank
         },
         assumes_virtual_nodes: known.is_none(),
@@ -172,21 +185,7 @@ pub fn rebuild(
             distrust::declare(dir)?;
         }
         rebuilt.kept = keep_aside(dir, &others)?;
-        // A log without ranks may belong to either kind of ring, so the node has to ask its peers.
-        let rank_level = if survey.has_ranks {
-            Some(FormatLevel::New)
-        } else {
-            config.allows_ranks().then_some(FormatLevel::Joining)
-        };
-        let delta_level = match level {
-            _ if survey.has_format_5 => level.min(FormatLevel::New),
-            FormatLevel::Founding => FormatLevel::Founding,
-            _ => FormatLevel::Joining,
-        };
-        rebuilt.manifest.write_with(
-            dir,
-            manifest::LaterFields::new(rank_level, Some(delta_level)),
-        )?;
+        rebuilt.manifest.write(dir)?;
     }
     Ok(rebuilt)
 }

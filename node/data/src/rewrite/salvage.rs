@@ -19,7 +19,7 @@ use super::reading::{self, ShardRead};
 use super::survivors::Survivors;
 use super::watch::Watch;
 use super::{Layout, RewriteError, Rewritten};
-use crate::manifest::{self, FORMAT_UPGRADED, Manifest};
+use crate::manifest::{FORMAT_UPGRADED, Manifest};
 use crate::{distrust, founding, mode};
 
 /// A generation that was read for a salvage.
@@ -204,9 +204,9 @@ fn declare_loss(dir: &Path, manifest: &Manifest) -> Result<(), RewriteError> {
     distrust::declare(dir).map_err(|error| RewriteError::folder("writing to", dir, error))
 }
 
-/// Copies the files that tie a folder to its ring. The switch keeps the levels of the copied manifest.
+/// Copies the files that tie a folder to its ring.
 fn copy_ring_files(dir: &Path, out: &Path) -> io::Result<()> {
-    for name in [founding::FILE, mode::FILE, manifest::FILE] {
+    for name in [founding::FILE, mode::FILE] {
         let bytes = match input::bytes(&dir.join(name)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             bytes => bytes?,

@@ -51,8 +51,8 @@ impl Startup {
         node.set_phase(Phase::Recovering(since));
         let stored = self.data.as_ref().map(|data| StoredLevels {
             names: data.manifest().level,
-            ranks: data.rank_level,
-            deltas: data.delta_level,
+            ranks: data.manifest().ranks(),
+            deltas: data.manifest().deltas(),
             is_founder: data.manifest().is_founder(),
         });
         let is_distrusted = (self.data.as_ref()).is_some_and(|it| distrust::is_declared(it.path()));
@@ -70,7 +70,8 @@ impl Startup {
                 folder,
                 encryption,
                 stored: stored.unwrap_or_default(),
-                seconding: (self.data.as_ref().map(|it| it.seconding)).unwrap_or_default(),
+                seconding: (self.data.as_ref().map(|it| it.manifest().second_host))
+                    .unwrap_or_default(),
                 is_distrusted,
             });
         }

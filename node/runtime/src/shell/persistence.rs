@@ -47,8 +47,7 @@ impl Shell {
             let deltas = core.delta_levels().map(FormatLevels::own);
             (core.rank_level(), deltas, core.format())
         });
-        let later =
-            manifest::LaterFields::new(ranks, deltas).with_seconding(self.look(Core::seconding));
+        let seconding = self.look(Core::seconding);
         // Each of the three levels is stored by itself.
         let is_new = level.is_agreed() && self.logged_format.replace(format) != format;
         if self.number == 0 && is_new {
@@ -64,7 +63,7 @@ impl Shell {
         let (Some(dir), Some(disk)) = (self.data_dir.clone(), &self.disk) else {
             return;
         };
-        let store = move || match manifest::raise_levels(&dir, level, later) {
+        let store = move || match manifest::raise_levels(&dir, level, ranks, deltas, seconding) {
             Ok(()) => Ok(None),
             Err(error) => Err(format!("cannot store the format level in {error}")),
         };

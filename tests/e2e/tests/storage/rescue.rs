@@ -173,7 +173,15 @@ fn lose_a_manifest(settings: &[&str], key_flag: &str, misfit: &str) {
     );
     expect_command(dir, rebuild, 3, "uses it");
     ring.stop(1);
-    let read = || Manifest::read(&dir.join("data")).expect("valid");
+    let read = || {
+        let manifest = Manifest::read(&dir.join("data")).expect("valid");
+        manifest.map(|it| Manifest {
+            rank_level: None,
+            delta_level: None,
+            second_host: proto::chord::Seconding::Needless,
+            ..it
+        })
+    };
     // The log has no record of format 5, so the node learns that format from its peers.
     let lost = read().map(|it| Manifest {
         founder: false,

@@ -42,7 +42,7 @@ pub(super) fn free_bytes(dir: &Path) -> Option<u64> {
 
 /// Warns if the ring could have format 4, and was not upgraded to it.
 fn format(config: &Config, dir: &Path) -> Option<Finding> {
-    let rank_level = Manifest::read(dir).ok()??.rank_level(dir).ok()?;
+    let rank_level = Manifest::read(dir).ok()??.ranks();
     (config.allows_ranks() && rank_level == FormatLevel::Compatible).then(|| {
         Finding::warn(
             "format",
@@ -53,7 +53,7 @@ fn format(config: &Config, dir: &Path) -> Option<Finding> {
 }
 
 fn format_5(config: &Config, dir: &Path) -> Option<Finding> {
-    let level = Manifest::read(dir).ok()??.delta_level(dir).ok()?;
+    let level = Manifest::read(dir).ok()??.deltas();
     (config.work().is_none() && level == FormatLevel::Compatible).then(|| {
         Finding::warn(
             "format",

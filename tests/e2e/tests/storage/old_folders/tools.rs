@@ -99,7 +99,14 @@ fn the_manifest_of_every_release_is_rebuilt() {
         expect_command(dir, &format!("{REBUILD} {flags}"), 0, "wrote");
         // A founder that has logged its memberships is a host like any other.
         let founder = lost.level == FormatLevel::Founding;
-        assert_eq!(manifest(&data), Manifest { founder, ..lost });
+        // The node learns the levels of formats 4 and 5 from its peers.
+        let rebuilt = Manifest {
+            rank_level: lost.rank_level,
+            delta_level: lost.delta_level,
+            second_host: lost.second_host,
+            ..manifest(&data)
+        };
+        assert_eq!(rebuilt, Manifest { founder, ..lost });
     }
 }
 
