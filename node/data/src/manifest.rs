@@ -252,7 +252,7 @@ impl Manifest {
     /// The number of virtual nodes of a node with this folder.
     #[must_use]
     pub fn places(&self, config: &Config) -> u16 {
-        if !config.is_auto("virtual_nodes") {
+        if !config.keeps_places {
             return config.virtual_nodes;
         }
         self.virtual_nodes

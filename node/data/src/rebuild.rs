@@ -284,7 +284,7 @@ fn choose_format(
 /// half or more of the positions in use, and at about one in a hundred of all others.
 fn virtual_nodes(survey: &Survey, config: &Config) -> Option<NonZeroU16> {
     let configured = NonZeroU16::new(config.virtual_nodes);
-    if config.settings.contains_key("virtual_nodes") && !config.is_auto("virtual_nodes") {
+    if !config.keeps_places {
         return configured;
     }
     let ends_range = |slot: &Slot| {

@@ -45,10 +45,9 @@ pub use layers::{ENVIRONMENT_PREFIX, Flag, Setting, Settings};
 pub use paths::credential_name;
 pub use renewal::Renewal;
 pub use value::{
-    Admission, IoDriver, LogFormat, LogLevel, Minority, Routing, parse_duration, parse_size,
-    whole_seconds,
+    Admission, IoDriver, LogFormat, LogLevel, Minority, Reads, Routing, parse_duration, parse_key,
+    parse_size, show_sync, whole_seconds,
 };
-pub use value::{parse_key, show_sync};
 
 /// All settings of a node; [`keys::KEYS`] documents each with its unit, default and range.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -67,11 +66,13 @@ pub struct Config {
     pub p2p_address: SocketAddr,
     pub admin_address: SocketAddr,
     pub http_address: Option<SocketAddr>,
+    /// `admin_address` and `http_address` as written, before their host names are resolved.
+    pub admin_names: Vec<NodeName>,
     pub admin_hosts: Vec<String>,
     pub advertise: NodeName,
     pub bootstrapper: Vec<NodeName>,
-    /// A number, or the code of a word: see [`Config::founding_rule`].
-    pub bootstrap_expect: usize,
+    /// As written; [`Config::founding_rule`] is the rule that holds.
+    pub bootstrap_expect: FoundingRule,
     pub hostcert: PathBuf,
     pub ca_cert: Vec<PathBuf>,
     pub admission: Admission,
@@ -87,6 +88,7 @@ pub struct Config {
     pub write_quorum: u8,
     pub write_quorum_min: u8,
     pub minority: Minority,
+    pub reads: Reads,
     /// `None` means never.
     pub doubt_wait: Option<Duration>,
     /// `None` means never.
@@ -94,6 +96,8 @@ pub struct Config {
     pub zone: Zone,
     pub successors: u8,
     pub virtual_nodes: u16,
+    /// Whether `virtual_nodes` is `auto`, so that a data folder keeps its own number.
+    pub keeps_places: bool,
     pub virtual_nodes_max: u16,
     pub routing: Routing,
     pub eviction: Eviction,
@@ -105,12 +109,16 @@ pub struct Config {
     pub delay: Duration,
     pub delay_jitter: Duration,
     pub round_trips: Vec<(NodeName, Duration)>,
+    pub partition_file: Option<PathBuf>,
     pub finger_bits: u8,
     pub lookup_shortcuts: bool,
+    /// As written; [`Config::has_proximity`] tells whether it applies.
+    pub proximity: bool,
     pub stabilize_interval: Duration,
     pub request_deadline: Duration,
     pub tombstone_age: Duration,
     pub reach_timeout: Duration,
+    pub script_time_max: Duration,
     pub compare_interval: Duration,
     pub repair_delay: Duration,
     pub repair_rate: u64,
@@ -126,6 +134,7 @@ pub struct Config {
     pub wal_space_percent: u32,
     pub io_driver: IoDriver,
     pub busy_poll_us: u32,
+    pub has_visits: bool,
     pub log_level: LogLevel,
     pub log_format: LogFormat,
     pub log_file: Option<PathBuf>,
@@ -275,21 +284,6 @@ impl Config {
         ))
     }
 
-    /// The address `key` as written, because parsing replaces a host name by its address.
-    pub fn name_in(&self, key: &str) -> Option<NodeName> {
-        NodeName::parse(&self.settings.get(key)?.text).ok()
-    }
-
-    /// The path in a setting that has no field here, unless it is blank.
-    pub fn path_in(&self, key: &str) -> Option<PathBuf> {
-        let text = &self.settings.get(key)?.text;
-        (!text.is_empty()).then(|| text.into())
-    }
-
-    pub fn script_time_max(&self) -> Option<Duration> {
-        parse_duration(&self.settings.get("script_time_max")?.text)
-    }
-
     /// The difficulty of an open ring; `None` if the ring has an authority.
     #[must_use]
     pub fn work(&self) -> Option<u8> {
@@ -307,7 +301,7 @@ impl Config {
         }
     }
 
-    /// The lifetimes for clients of the DHT API and of protocol 1.
+    /// The lifetimes for clients of the DHT API.
     #[must_use]
     pub fn lifetimes(&self) -> Lifetimes {
         Lifetimes::new(self.ttl_default, self.ttl_min, self.ttl_max)
@@ -341,54 +335,20 @@ impl Config {
         self.minority == Minority::Refuse && self.work().is_none()
     }
 
-    /// Whether the serving host answers reads without asking the other hosts.
-    #[must_use]
-    pub fn has_local_reads(&self) -> bool {
-        self.minority == Minority::Serve || self.has_word("reads", "local")
-    }
-
-    /// Whether the serving host answers reads from leases.
-    pub fn has_leased_reads(&self) -> bool {
-        !self.has_local_reads() && self.has_word("reads", "leased")
-    }
-
-    /// The word that the setting `reads` stands for.
-    pub fn reads(&self) -> &'static str {
-        if self.has_local_reads() {
-            "local"
-        } else if self.has_leased_reads() {
-            "leased"
-        } else {
-            "confirmed"
-        }
-    }
-
     /// Whether fingers or contacts are chosen by their round trips. In an open ring, a stranger could
     /// attract lookups by being near.
     #[must_use]
     pub fn has_proximity(&self) -> bool {
-        self.work().is_none() && !self.has_word("proximity", "off")
-    }
-
-    /// Whether a shard may read from a sleeping one.
-    #[must_use]
-    pub fn has_visits(&self) -> bool {
-        !self.has_word("visits", "off")
+        self.work().is_none() && self.proximity
     }
 
     /// The features in this node's Hello, with those that only describe its settings.
     pub(crate) fn all_features(&self) -> u64 {
         let bit = |is_set: bool, bit: u64| if is_set { bit } else { 0 };
         self.features()
-            | bit(self.has_proximity(), features::PROXIMITY)
-            | bit(!self.has_local_reads(), features::CONFIRMED_READS)
-            | bit(self.has_leased_reads(), features::LEASED_READS)
-    }
-
-    /// Whether a setting that has no field here is this word.
-    fn has_word(&self, key: &str, word: &str) -> bool {
-        let setting = self.settings.get(key);
-        setting.is_some_and(|it| value::usual_word(&it.text) == word)
+            | bit(self.has_proximity(), FEATURE_PROXIMITY)
+            | bit(self.reads != Reads::Local, FEATURE_CONFIRMED_READS)
+            | bit(self.reads == Reads::Leased, FEATURE_LEASED_READS)
     }
 
     /// When the node founds a ring if it has no data.
@@ -402,13 +362,10 @@ impl Config {
         let is_one_of_several = lists(true) && lists(false);
         match self.bootstrap_expect {
             // A lone node has no host to wait for, and one that does not list itself only joins.
-            EXPECT_ALL if !self.is_named("bootstrap_expect") && !is_one_of_several => {
+            FoundingRule::All if !self.is_named("bootstrap_expect") && !is_one_of_several => {
                 FoundingRule::Votes(1)
             }
-            EXPECT_ALL => FoundingRule::All,
-            EXPECT_NEVER => FoundingRule::Never,
-            EXPECT_NOW => FoundingRule::Now,
-            count => FoundingRule::Votes(count),
+            rule => rule,
         }
     }
 
@@ -424,11 +381,6 @@ impl Config {
             Routing::Kademlia => features::KADEMLIA,
         };
         features::of_node(self.shards) | majority | routing | self.eviction.features()
-    }
-
-    /// Whether the node chooses the value of `key`.
-    pub fn is_auto(&self, key: &str) -> bool {
-        self.settings.get(key).is_some_and(Setting::is_auto)
     }
 
     /// All defaults, for tests and tools that start a node from code. The paths of key and
@@ -465,6 +417,7 @@ impl Config {
             p2p_address: nowhere,
             admin_address: nowhere,
             http_address: None,
+            admin_names: Vec::new(),
             admin_hosts: Vec::new(),
             advertise: advertise.expect("the default p2p_address names a node"),
             bootstrapper: Vec::new(),
@@ -482,13 +435,15 @@ impl Config {
             replication: 0,
             write_quorum: 0,
             write_quorum_min: 0,
-            bootstrap_expect: 0,
+            bootstrap_expect: FoundingRule::All,
             minority: Minority::Serve,
+            reads: Reads::Local,
             doubt_wait: None,
             give_up_after: None,
             zone: Zone::default(),
             successors: 0,
             virtual_nodes: 0,
+            keeps_places: true,
             virtual_nodes_max: 0,
             routing: Routing::Chord,
             eviction: Eviction::None,
@@ -500,12 +455,15 @@ impl Config {
             delay: Duration::ZERO,
             delay_jitter: Duration::ZERO,
             round_trips: Vec::new(),
+            partition_file: None,
             finger_bits: 0,
             lookup_shortcuts: false,
+            proximity: false,
             stabilize_interval: Duration::ZERO,
             request_deadline: Duration::ZERO,
             tombstone_age: Duration::ZERO,
             reach_timeout: Duration::ZERO,
+            script_time_max: Duration::ZERO,
             compare_interval: Duration::ZERO,
             repair_delay: Duration::ZERO,
             repair_rate: 0,
@@ -521,6 +479,7 @@ impl Config {
             wal_space_percent: 0,
             io_driver: IoDriver::Auto,
             busy_poll_us: 0,
+            has_visits: false,
             log_level: LogLevel::Info,
             log_format: LogFormat::Text,
             log_file: None,
@@ -538,11 +497,6 @@ pub const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
 /// The value of a setting that the node chooses.
 const AUTO: &str = "auto";
-
-/// The codes of the words of `bootstrap_expect`, above all its numbers.
-pub const EXPECT_ALL: usize = usize::MAX;
-const EXPECT_NEVER: usize = usize::MAX - 1;
-const EXPECT_NOW: usize = usize::MAX - 2;
 
 const DEFAULT_P2P_ADDRESS: &str = "127.0.0.1:7501";
 

@@ -180,11 +180,7 @@ impl Node {
         let founding = SharedFounding::new(data.as_ref(), config)
             .map_err(|error| system("reading random bytes", error))?;
         let other_mode = OtherMode::new(config);
-        let seats = Seats::new(if config.has_visits() {
-            config.shards
-        } else {
-            0
-        });
+        let seats = Seats::new(if config.has_visits { config.shards } else { 0 });
         let (disk_queue, lender) = (Arc::default(), data::pool::lender(config.shards));
         let (booker, lent_requests) = (booker(config.shards), Arc::default());
         let (claims, homes) = (Claims::default(), Homes::new(config.shards));

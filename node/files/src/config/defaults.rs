@@ -78,7 +78,7 @@ mod tests {
 
     use super::*;
     use crate::config::sizing::Host;
-    use crate::config::{Config, ConfigError, Flag, Stored};
+    use crate::config::{Config, ConfigError, Flag, Reads, Stored};
 
     /// A configuration from flags, whose data folder has the mode `stored`.
     fn load(stored: Option<Minority>, settings: &[&str]) -> Result<Config, ConfigError> {
@@ -100,7 +100,7 @@ mod tests {
     fn a_new_node_refuses_what_it_cannot_promise() {
         let config = load(None, &["p2p_address=127.0.0.1:9"]).unwrap();
         assert_eq!(config.minority, Minority::Refuse);
-        assert_eq!(config.reads(), "confirmed");
+        assert_eq!(config.reads, Reads::Confirmed);
         assert!(!config.splits_multi);
         assert_eq!(config.data_dir, Some("/n/data-9".into()));
     }

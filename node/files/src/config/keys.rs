@@ -10,6 +10,7 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use proto::chord::FoundingRule;
 use proto::copy_rules::Zone;
 use proto::peer::{NodeName, RingParams};
 use storage::wal::cipher::MasterKey;
@@ -95,6 +96,10 @@ pub(super) enum Kind {
         max: u64,
         step: u64,
         set: fn(&mut Config, u64),
+    },
+    /// A number of votes, or a word.
+    Founding {
+        set: fn(&mut Config, FoundingRule),
     },
     /// The fsync policy.
     Sync {
@@ -286,6 +291,7 @@ impl Key {
                 let duration = value::parse_duration(text).ok_or("not a duration")?;
                 set(config, Some(within(duration, Duration::ZERO, max)?));
             }
+            Kind::Founding { set } => set(config, parse_founding(text)?),
             Kind::Sync { set } => set(config, value::parse_sync(text)?),
             Kind::Word { words, set } => {
                 let usual = value::usual_word(text);
@@ -348,6 +354,18 @@ fn within<T: PartialOrd + Copy>(value: T, min: T, max: T) -> Result<T, String> {
     Ok(value)
 }
 
+fn parse_founding(text: &str) -> Result<FoundingRule, String> {
+    Ok(match text.to_ascii_lowercase().as_str() {
+        "all" => FoundingRule::All,
+        "never" => FoundingRule::Never,
+        "now" => FoundingRule::Now,
+        _ => {
+            let votes = value::parse_count(text).ok_or("not a whole number")?;
+            FoundingRule::Votes(within(votes, 1, VOTES_MAX)? as usize)
+        }
+    })
+}
+
 fn parse_round_trip(text: &str) -> Result<(NodeName, Duration), String> {
     let (name, time) = text.split_once('=').ok_or("a name has no time")?;
     let time = value::parse_duration(time.trim()).ok_or("not a duration")?;
@@ -367,3 +385,4 @@ fn parse_host(text: &str) -> Result<String, String> {
 }
 
 pub(super) const REQUESTS_MAX: usize = 32_768;
+const VOTES_MAX: u64 = 255;

@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::Path;
+use std::time::Duration;
 
+use proto::chord::FoundingRule;
 use proto::dht_api;
 use proto::peer::NodeName;
 use storage::store::SLOT_TABLE_BYTES;
@@ -16,8 +18,8 @@ use super::error::ConfigError;
 use super::keys::REQUESTS_MAX;
 use super::layers::{Setting, Settings};
 use super::sizing::{Choices, Host};
-use super::value::{is_none, parse_duration, show_duration, show_size};
-use super::{Config, EXPECT_ALL, EXPECT_NEVER, EXPECT_NOW, Minority};
+use super::value::{is_none, show_duration, show_size};
+use super::{Config, Minority, Reads};
 
 /// Names the files that a node of an open ring makes itself, unless the operator has.
 pub(super) fn name_own_files(
@@ -118,16 +120,21 @@ pub(super) fn complete(config: &mut Config, settings: &mut Settings) -> Result<(
         config.requests_max = (config.requests_max * shards).min(REQUESTS_MAX);
         setting.text = config.requests_max.to_string();
     }
+    let script_time_max = Duration::from_millis(config.reach_timeout.as_millis() as u64 * 2 / 5);
     if let Some(setting) = settings
         .get_mut("script_time_max")
         .filter(|it| it.is_default())
-        && parse_duration(&setting.text) > Some(config.reach_timeout * 2 / 5)
+        && config.script_time_max > script_time_max
     {
-        setting.text = show_duration(config.reach_timeout * 2 / 5);
+        config.script_time_max = script_time_max;
+        setting.text = show_duration(script_time_max);
     }
-    if settings["virtual_nodes"].is_auto() {
+    config.keeps_places = settings["virtual_nodes"].is_auto();
+    if config.keeps_places {
         config.virtual_nodes = config.virtual_nodes.min(config.virtual_nodes_max);
     }
+    let written = ["admin_address", "http_address"].map(|key| NodeName::parse(&settings[key].text));
+    config.admin_names = written.into_iter().flatten().collect();
     if is_none(&settings["advertise"].text) {
         config.advertise = name_of_p2p(config, settings)?;
     }
@@ -137,7 +144,7 @@ pub(super) fn complete(config: &mut Config, settings: &mut Settings) -> Result<(
 /// The broken relations with which a node does not start.
 pub(super) fn errors(config: &Config, settings: &Settings) -> Vec<ConfigError> {
     let reads = reads_rules(config, settings).into_iter();
-    let others = reads.chain([script_rule(config, settings), api_rule(config, settings)]);
+    let others = reads.chain([script_rule(config), api_rule(config, settings)]);
     let fatal = broken(config)
         .chain(others.filter(|rule| !rule.holds))
         .filter(|rule| !rule.is_excused(config, settings));
@@ -255,8 +262,10 @@ fn broken(c: &Config) -> impl Iterator<Item = Rule> {
 /// The rules for a number in `bootstrap_expect`. They do not apply to a node that only joins.
 fn founding_rules(c: &Config) -> [Rule; 2] {
     let only_joins = !c.bootstrapper.is_empty() && !c.bootstrapper.contains(&c.advertise);
-    let is_word = matches!(c.bootstrap_expect, EXPECT_ALL | EXPECT_NEVER | EXPECT_NOW);
-    let is_exempt = only_joins || is_word;
+    let votes = match c.bootstrap_expect {
+        FoundingRule::Votes(votes) if !only_joins => Some(votes),
+        _ => None,
+    };
     let count = BTreeSet::from_iter(&c.bootstrapper).len().max(1);
     let least = match c.minority {
         Minority::Serve => 1,
@@ -266,13 +275,13 @@ fn founding_rules(c: &Config) -> [Rule; 2] {
         Rule::new(
             "bootstrap_expect",
             "bootstrapper",
-            is_exempt || c.bootstrap_expect <= count,
+            votes.is_none_or(|it| it <= count),
             format!("must be at most {count}, the number of nodes in bootstrapper"),
         ),
         Rule::new(
             "bootstrap_expect",
             "minority",
-            is_exempt || c.bootstrap_expect >= least,
+            votes.is_none_or(|it| it >= least),
             format!(
                 "must be at least {least} with {count} bootstrappers and minority = refuse: raise \
                  it, or add `minority = serve` if the ring has that"
@@ -320,12 +329,7 @@ fn name_of_p2p(config: &Config, settings: &Settings) -> Result<NodeName, ConfigE
 
 /// Only a ring whose copies have ranks can confirm reads.
 fn reads_rules(c: &Config, settings: &Settings) -> [Rule; 2] {
-    let is = |word| {
-        settings
-            .get("reads")
-            .is_some_and(|it| it.text.eq_ignore_ascii_case(word))
-    };
-    let is_confirmed = is("confirmed") || is("leased");
+    let is_confirmed = c.reads != Reads::Local && !settings["reads"].is_auto();
     let rule =
         |other, holds: bool, why: &str| Rule::new("reads", other, holds || !is_confirmed, why);
     [
@@ -383,8 +387,8 @@ fn segment_rule(c: &Config) -> Rule {
 }
 
 /// A shard answers no peer while it runs a script.
-fn script_rule(c: &Config, settings: &Settings) -> Rule {
-    let holds = parse_duration(&settings["script_time_max"].text) <= Some(c.reach_timeout / 2);
+fn script_rule(c: &Config) -> Rule {
+    let holds = c.script_time_max <= c.reach_timeout / 2;
     let why = format!(
         "could make this host count as down: it must be at most half of reach_timeout = {}",
         show_duration(c.reach_timeout)
@@ -420,8 +424,7 @@ impl Rule {
         Self::new(key, other, holds, why)
     }
 
-    /// Whether the relation is broken only by a default that the first release did not have. Files
-    /// of that release have to start.
+    /// Whether the relation is broken only by a default with which the node can work nevertheless.
     fn is_excused(&self, c: &Config, settings: &Settings) -> bool {
         let is_default = settings[self.other].is_default();
         match (self.key, self.other) {

@@ -2,7 +2,7 @@
 //! restart.
 
 use super::error::ConfigError;
-use super::{Config, keys, relations};
+use super::{Config, Setting, keys, relations};
 
 /// The result of reading the configuration again.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -45,7 +45,7 @@ impl Config {
             if self.may_move(key.name) && new.may_move(key.name) {
                 continue;
             }
-            if self.is_auto(key.name) && new.is_auto(key.name) {
+            if setting.is_auto() && self.settings.get(key.name).is_some_and(Setting::is_auto) {
                 continue;
             }
             // These defaults follow the number of shards, which changes only at a restart.
@@ -74,22 +74,6 @@ impl Config {
         if new.advertise != self.advertise && !renewal.waiting.contains(&"advertise") {
             renewal.waiting.push("advertise");
         }
-        // The loop sees only settings that have a field.
-        for (key, words) in [
-            ("reads", &["local", "leased"][..]),
-            ("proximity", &["off"]),
-            ("visits", &["off"]),
-        ] {
-            if words
-                .iter()
-                .any(|it| new.has_word(key, it) != self.has_word(key, it))
-            {
-                renewal.waiting.push(key);
-            }
-        }
-        if new.script_time_max() != self.script_time_max() {
-            renewal.waiting.push("script_time_max");
-        }
         ConfigError::of_all(relations::errors(&renewal.config, &renewal.config.settings))?;
         Ok(renewal)
     }
@@ -117,7 +101,7 @@ mod tests {
 
     #[test]
     fn the_limit_of_scripts_fits_reach_timeout_and_waits_for_a_restart() {
-        let ms = |settings: &[&str]| config(settings).script_time_max().unwrap().as_millis();
+        let ms = |settings: &[&str]| config(settings).script_time_max.as_millis();
         assert_eq!(
             [
                 ms(&[]),

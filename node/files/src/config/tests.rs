@@ -50,21 +50,15 @@ fn the_rules_of_doubt_follow_the_settings_and_the_data_folder() {
 #[test]
 fn reads_are_confirmed_only_with_refuse() {
     let refuse = format!("{MINIMAL}data_dir = d\nminority = refuse\n");
-    for (text, is_local) in [
-        (MINIMAL.to_owned(), false),
-        (format!("{MINIMAL}minority = serve"), true),
-        (refuse.clone(), false),
-        (refuse.clone() + "reads = confirmed", false),
-        (refuse.clone() + "reads = Leased", false),
-        (refuse + "reads = Local", true),
+    for (text, reads) in [
+        (MINIMAL.to_owned(), Reads::Confirmed),
+        (format!("{MINIMAL}minority = serve"), Reads::Local),
+        (refuse.clone(), Reads::Confirmed),
+        (refuse.clone() + "reads = confirmed", Reads::Confirmed),
+        (refuse.clone() + "reads = Leased", Reads::Leased),
+        (refuse + "reads = Local", Reads::Local),
     ] {
-        let config = load(&text, &[], &[]).unwrap();
-        assert_eq!(config.has_local_reads(), is_local, "{text}");
-        assert_eq!(
-            config.reads() == "leased",
-            text.contains("Leased"),
-            "{text}"
-        );
+        assert_eq!(load(&text, &[], &[]).unwrap().reads, reads, "{text}");
     }
     let error = error(
         &format!("{MINIMAL}minority = serve\nreads = confirmed"),

@@ -20,18 +20,23 @@ macro_rules! words {
             pub const ALL: &[Self] = &[$(Self::$variant,)+];
             /// The words of the choices, in the order of `ALL`.
             pub const WORDS: &[&str] = &[$($word,)+];
+
+            #[must_use]
+            pub const fn word(self) -> &'static str {
+                Self::WORDS[self as usize]
+            }
         }
 
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(match self { $(Self::$variant => $word,)+ })
+                f.write_str(self.word())
             }
         }
     };
 }
 
 words! {
-    /// The kernel interface of a core (`io_driver`).
+    /// The kernel interface of a shard (`io_driver`).
     IoDriver {
         /// io_uring; if it is not available, epoll and a log line with the reason.
         Auto = "auto",
@@ -61,6 +66,16 @@ words! {
     Minority {
         Serve = "serve",
         Refuse = "refuse",
+    }
+}
+
+words! {
+    /// How the serving host makes sure that it may answer a read (`reads`).
+    Reads {
+        Leased = "leased",
+        Confirmed = "confirmed",
+        /// It asks no other host.
+        Local = "local",
     }
 }
 

@@ -171,7 +171,7 @@ fn sections(node: &Node, reports: &[CoreReport], is_cluster: bool) -> Vec<Sectio
                     u8::from(config.has_proximity()).to_string(),
                 ),
                 ("chordite_minority", config.minority.to_string()),
-                ("chordite_reads", config.reads().into()),
+                ("chordite_reads", config.reads.word().into()),
                 ("arch_bits", usize::BITS.to_string()),
                 ("multiplexing_api", node.choice.driver.name().into()),
                 ("process_id", std::process::id().to_string()),

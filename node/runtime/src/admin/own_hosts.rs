@@ -24,8 +24,7 @@ impl OwnHosts {
             machine,
             config.advertise.host().into(),
         ];
-        let named = ["admin_address", "http_address"].map(|key| config.name_in(key));
-        let named = named.iter().flatten().map(|name| name.host().to_owned());
+        let named = config.admin_names.iter().map(|name| name.host().to_owned());
         let named = named.chain(config.admin_hosts.iter().cloned());
         Self(own.into_iter().chain(named).collect())
     }

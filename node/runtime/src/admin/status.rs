@@ -168,7 +168,7 @@ impl NodeStatus {
             lookup_shortcuts: config.lookup_shortcuts,
             proximity: config.has_proximity(),
             minority: config.minority.to_string(),
-            reads: config.reads(),
+            reads: config.reads.word(),
  eviction: storage::store::Eviction::word_of(config.eviction.features()),
  ttl_default_s: config.ttl_default.as_secs(),
             format: reports.iter().map(|core| core.format).min().unwrap_or(2),

@@ -36,7 +36,7 @@ impl Delays {
             jitter: config.delay_jitter,
             round_trips: config.round_trips.clone(),
             name: config.advertise.clone(),
-            partition_file: config.path_in("partition_file"),
+            partition_file: config.partition_file.clone(),
             partitions: watch::Sender::default(),
             relay: OnceCell::new(),
         }

@@ -179,13 +179,13 @@ mod tests {
     #[test]
     fn founding_through_an_alias_takes_a_majority_of_its_addresses() {
         let [service, other] = ["service:1", "other:1"].map(|it| NodeName::parse(it).unwrap());
-        let all = files::config::EXPECT_ALL;
+        use proto::chord::FoundingRule::{All, Votes};
         for (bootstrap_expect, addresses, may_found) in [
-            (1, 1, false),
-            (2, 3, true),
-            (2, 5, false),
-            (3, 5, true),
-            (all, 2, false),
+            (Votes(1), 1, false),
+            (Votes(2), 3, true),
+            (Votes(2), 5, false),
+            (Votes(3), 5, true),
+            (All, 2, false),
         ] {
             let config = Config {
                 bootstrapper: vec![service.clone()],

@@ -13,7 +13,7 @@ use core_affinity::CoreId;
 use data::segments::{Access, Listing, is_in_user_space};
 use engine::core::{Builder, Core, CoreConfig, Leases, StoredLevels};
 use engine::operators::layout;
-use files::config::{Config, Routing};
+use files::config::{Config, Reads, Routing};
 use monoio::{FusionRuntime, time};
 use proto::chord::Seconding;
 use replication::Booker;
@@ -218,11 +218,11 @@ pub fn builder(core: CoreConfig, config: &Config) -> Builder {
         eviction: config.eviction,
         stopwatch: Some(crate::io::clock::thread_time),
         clock: Some(crate::io::clock::monotonic),
-        script_time_max: config.script_time_max(),
+        script_time_max: Some(config.script_time_max),
         is_open: config.work().is_some(),
         doubt_rules: config.doubt_rules(),
-        has_local_reads: config.has_local_reads(),
-        leases: if config.has_leased_reads() {
+        has_local_reads: config.reads == Reads::Local,
+        leases: if config.reads == Reads::Leased {
             Leases::Used
         } else {
             Leases::Granted

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use files::ca;
 use files::ca::{Keep, Subject};
-use files::config::{Config, edit, keys};
+use files::config::{Config, Reads, edit, keys};
 use files::trust::Identity;
 use files::whole_file::PUBLIC;
 use proto::chord::FoundingRule;
@@ -70,7 +70,7 @@ impl Change<'_> {
         // The plan may be newer than the bundles, or the operator may have removed their leases.
         if old > 0
             && self.plan.has_leases()
-            && !drafts.iter().any(|it| it.config.has_leased_reads())
+            && !drafts.iter().any(|it| it.config.reads == Reads::Leased)
         {
             shared
                 .entry("reads".into())

@@ -23,7 +23,7 @@ pub(in crate::start) fn open(
         |it: &&str| *it == "leased" || *it == "local" && plan.settings.contains_key("eviction");
     let is_in_use = |word: &&str| {
         let mut named = bundles.iter().filter(|it| it.is_named("reads"));
-        named.any(|it| it.reads() == *word)
+        named.any(|it| it.reads.word() == *word)
     };
     if let Some(word) = plan.guessed("reads").filter(is_guess).filter(is_in_use) {
         lines += &format!(

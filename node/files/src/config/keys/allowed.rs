@@ -1,6 +1,6 @@
 //! Describes the values that a configuration key allows.
 
-use super::{Key, Kind};
+use super::{Key, Kind, VOTES_MAX};
 use crate::config::value::{self, show_duration, show_size};
 
 impl Key {
@@ -12,6 +12,7 @@ impl Key {
             Kind::Count {
                 min, max, words, ..
             } => format!("{}a whole number from {min} to {max}", alternatives(words)),
+            Kind::Founding { .. } => format!("{RULES} or a whole number from 1 to {VOTES_MAX}"),
             Kind::Duration { .. } => format!("a duration from {brief} ({TIME_UNITS})"),
             Kind::Wait { .. } => format!("{brief} ({TIME_UNITS})"),
             Kind::Size { .. } => format!("a size from {brief} ({SIZE_UNITS})"),
@@ -41,6 +42,7 @@ impl Key {
             Kind::Count {
                 min, max, words, ..
             } => format!("{}{min} to {max}", alternatives(words)),
+            Kind::Founding { .. } => format!("{RULES} or 1 to {VOTES_MAX}"),
             Kind::Limit { max, .. } => {
                 format!("a whole number up to {max}; 0 or blank is no limit")
             }
@@ -90,6 +92,7 @@ fn sizes(min: u64, max: u64, step: u64) -> String {
 }
 
 const ADDRESS: &str = "ADDRESS:PORT, [IPv6]:PORT or HOST:PORT, port 1 to 65535";
+const RULES: &str = "`all`, `never`, `now`";
 const TIME_UNITS: &str = "units ms, s, m, h, d; plain numbers are seconds";
 const SIZE_UNITS: &str = "units KiB, MiB, GiB, TiB; plain numbers are bytes";
 const USERS: &str = "HASH or NAME:ROLE:HASH, or several";

@@ -10,8 +10,8 @@ use storage::store::Eviction;
 use storage::wal::buffer::BLOCK_BYTES;
 use storage::wal::settings::{SEGMENT_BYTES_LEAST, SEGMENT_BYTES_MOST};
 
-use super::super::value::{Admission, IoDriver, LogFormat, LogLevel, Minority, Routing};
-use super::super::{AUTO, Config, DEFAULT_P2P_ADDRESS, EXPECT_ALL, EXPECT_NEVER, EXPECT_NOW};
+use super::super::value::{Admission, IoDriver, LogFormat, LogLevel, Minority, Reads, Routing};
+use super::super::{AUTO, Config, DEFAULT_P2P_ADDRESS};
 use super::{Key, Kind, Section};
 use crate::config::memory::BUFFERS_BYTES_MIN;
 use crate::config::sizing;
@@ -289,7 +289,14 @@ pub const KEYS: &[Key] = &[
         Some(AUTO),
         Kind::Word {
             words: &[AUTO, "leased", "confirmed", "local"],
-            set: |_, _| {},
+            // `minority` is earlier in the table, so it is set by now.
+            set: |c, i| {
+                c.reads = match (i, c.minority) {
+                    (0, Minority::Refuse) => Reads::Confirmed,
+                    (0, Minority::Serve) => Reads::Local,
+                    _ => Reads::ALL[i - 1],
+                };
+            },
         },
         "With `confirmed`, a read waits until a majority of its slot's group has confirmed the \
          serving host. With `leased`, a confirmation covers the reads of the next 40 ms, which needs \
@@ -299,15 +306,8 @@ pub const KEYS: &[Key] = &[
     live(dht(
         "bootstrap_expect",
         Some("all"),
-        Kind::Count {
-            min: 1,
-            max: 255,
-            words: &[
-                ("all", || EXPECT_ALL as u64),
-                ("never", || EXPECT_NEVER as u64),
-                ("now", || EXPECT_NOW as u64),
-            ],
-            set: |c, v| c.bootstrap_expect = narrow(v),
+        Kind::Founding {
+            set: |c, v| c.bootstrap_expect = v,
         },
         "Bootstrappers, this node included, that must have met before a node without data founds a \
          new ring; with `never` it only joins, and `now` is what `serve --found` sets. By \
@@ -423,7 +423,7 @@ pub const KEYS: &[Key] = &[
             words: &[],
             set: |c, v| c.kademlia_links = v as usize,
         },
-        "The links of a core beyond which it closes idle ones, except to hosts with its copies",
+        "The links of a shard beyond which it closes idle ones, except to hosts with its copies",
     ),
     dht(
         "delay",
@@ -456,7 +456,9 @@ pub const KEYS: &[Key] = &[
     dht(
         "partition_file",
         Some(""),
-        Kind::OptionalPath { set: |_, _| {} },
+        Kind::OptionalPath {
+            set: |c, v| c.partition_file = v,
+        },
         "For experiments: a file with lines `FROM > TO`, each of which blocks that direction of the \
          links between two nodes",
     ),
@@ -484,7 +486,7 @@ pub const KEYS: &[Key] = &[
         Some("on"),
         Kind::Word {
             words: &["off", "on"],
-            set: |_, _| {},
+            set: |c, i| c.proximity = i == 1,
         },
         "Choose fingers, or the contacts in buckets, by their measured round trips. An open ring never \
          does, because a near stranger could attract lookups",
@@ -516,7 +518,9 @@ pub const KEYS: &[Key] = &[
     dht(
         "script_time_max",
         Some("200ms"),
-        duration(Duration::from_millis(1), seconds(30), |_, _| {}),
+        duration(Duration::from_millis(1), seconds(30), |c, v| {
+            c.script_time_max = v;
+        }),
         "CPU time after which a Lua script fails without effect; at most half of reach_timeout. A lower \
          reach_timeout lowers the default",
     ),
@@ -632,7 +636,7 @@ pub const KEYS: &[Key] = &[
         count(64, super::REQUESTS_MAX as u64, |c, v| {
             c.requests_max = narrow(v);
         }),
-        "Client requests that may wait for other nodes, other cores and the disk at a time; the \
+        "Client requests that may wait for other nodes, other shards and the disk at a time; the \
          node reads further ones later. Raise it where nodes are far from each other. The default \
          is multiplied by the number of shards",
     )),
@@ -681,13 +685,13 @@ pub const KEYS: &[Key] = &[
             words: IoDriver::WORDS,
             set: |c, i| c.io_driver = IoDriver::ALL[i],
         },
-        "How cores talk to the kernel; auto takes io_uring, or epoll if io_uring is not available",
+        "How shards talk to the kernel; auto takes io_uring, or epoll if io_uring is not available",
     ),
     dht(
         "busy_poll_us",
         Some("0"),
         count(0, 1_000_000, |c, v| c.busy_poll_us = narrow(v)),
-        "Microseconds that a core polls for more work before it sleeps; 0 sleeps at once. io_uring \
+        "Microseconds that a shard polls for more work before it sleeps; 0 sleeps at once. io_uring \
          only",
     ),
     dht(
@@ -695,7 +699,7 @@ pub const KEYS: &[Key] = &[
         Some("on"),
         Kind::Word {
             words: &["off", "on"],
-            set: |_, _| {},
+            set: |c, i| c.has_visits = i == 1,
         },
         "Let a shard read from a sleeping shard instead of waking it",
     ),
