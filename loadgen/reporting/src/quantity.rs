@@ -48,29 +48,10 @@ pub fn share(text: &str) -> Result<f64, String> {
     }
 }
 
-/// A duration in `us`, `ms`, `s`, `m` or `h`. A plain number is in seconds.
+/// A duration with a unit, or in seconds. The limit lets callers add it to any instant.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    let units = [
-        ("us", 1e-6),
-        ("ms", 1e-3),
-        ("s", 1.0),
-        ("sec", 1.0),
-        ("m", 60.0),
-        ("min", 60.0),
-        ("h", 3600.0),
-    ];
-    let unit = units
-        .iter()
-        .find_map(|(unit, factor)| Some((text.strip_suffix(unit)?, *factor)));
-    let (digits, factor) = unit.unwrap_or((text, 1.0));
-    match digits.trim().parse::<f64>() {
-        Ok(number) if (0.0..=1e9).contains(&(number * factor)) => {
-            Ok(Duration::from_secs_f64(number * factor))
-        }
-        _ => Err(format!(
-            "`{text}` is not a duration such as 10s, 250ms or 5m"
-        )),
-    }
+    let duration = input::duration(text).filter(|it| it.as_secs() <= 1_000_000_000);
+    duration.ok_or_else(|| format!("`{text}` is not a duration such as 10s, 250ms or 5m"))
 }
 
 #[cfg(test)]

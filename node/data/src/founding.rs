@@ -14,9 +14,9 @@ pub const CONTESTED: &str = "second-ring";
 
 /// Reads the file of the data folder `dir`, whose node has been in a ring.
 pub(crate) fn read(dir: &Path) -> io::Result<FoundingId> {
-    match input::text(&dir.join(FILE)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(FoundingId::NONE),
-        text => text?.trim().parse().map_err(|error| {
+    match input::stored_text(&dir.join(FILE))? {
+        None => Ok(FoundingId::NONE),
+        Some(text) => text.trim().parse().map_err(|error| {
             io::Error::other(format!(
                 "{error}: copy the file from another host of the ring"
             ))

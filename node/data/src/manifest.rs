@@ -175,9 +175,8 @@ impl Manifest {
 
     /// Reads the manifest of the folder `dir`; `None` when it has none.
     pub fn read(dir: &Path) -> Result<Option<Self>, ManifestError> {
-        let text = match input::text(&dir.join(FILE)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            text => text?,
+        let Some(text) = input::stored_text(&dir.join(FILE))? else {
+            return Ok(None);
         };
         let malformed = |error: serde_json::Error| ManifestError::Malformed(error.to_string());
         // Read the format first: a newer one may have other fields.

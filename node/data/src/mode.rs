@@ -134,10 +134,7 @@ fn has_no_log(dir: &Path) -> bool {
 }
 
 fn read(dir: &Path) -> io::Result<Option<String>> {
-    match input::text(&dir.join(FILE)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        text => Ok(Some(text?.trim().to_owned())),
-    }
+    Ok(input::stored_text(&dir.join(FILE))?.map(|text| text.trim().to_owned()))
 }
 
 pub const FILE: &str = "minority";

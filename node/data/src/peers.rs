@@ -28,10 +28,10 @@ struct Stored {
 
 /// Reads the file of the data folder `dir`; `None` when it has none.
 pub fn read(dir: &Path) -> io::Result<Option<Remembered>> {
-    let stored: Stored = match input::text(&dir.join(FILE)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        text => serde_json::from_str(&text?)?,
+    let Some(text) = input::stored_text(&dir.join(FILE))? else {
+        return Ok(None);
     };
+    let stored: Stored = serde_json::from_str(&text)?;
     let parse = |hosts: BTreeMap<String, u64>| {
         let hosts = hosts
             .into_iter()

@@ -46,7 +46,7 @@ pub use paths::credential_name;
 pub use renewal::Renewal;
 pub use value::{
     Admission, IoDriver, LogFormat, LogLevel, Minority, Reads, Routing, parse_duration, parse_key,
-    parse_size, show_sync, whole_seconds,
+    show_sync, whole_seconds,
 };
 
 /// All settings of a node; [`keys::KEYS`] documents each with its unit, default and range.

@@ -1,8 +1,13 @@
-//! Reads the files that users give to a program: up to a limit, and text as any editor saves it.
+//! Reads what users give to a program: files up to a limit, text as any editor saves it, durations
+//! and sizes.
+
+mod quantity;
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom};
 use std::path::Path;
+
+pub use quantity::{duration, size};
 
 /// Longest configuration, PEM file, script or scenario.
 pub const TEXT_BYTES_MAX: u64 = 4 << 20;
@@ -12,7 +17,22 @@ pub const STORED_BYTES_MAX: u64 = 1 << 30;
 
 /// Reads text from a file or a pipe. The result has no byte order marks, and its lines end in LF.
 pub fn text(path: &Path) -> io::Result<String> {
-    bytes(path).map(|bytes| decode(&bytes))
+    let text = decode(&bytes(path)?);
+    if text.contains('\0') {
+        let why = "it has NUL bytes, so it is binary, or UTF-16 without a byte order mark: save it \
+                   as text in UTF-8";
+        return Err(io::Error::new(ErrorKind::InvalidData, why));
+    }
+    Ok(text)
+}
+
+/// Reads text that one of the programs has written; `None` if there is no such file. NUL bytes are
+/// damage there, which the caller reports with its own remedy.
+pub fn stored_text(path: &Path) -> io::Result<Option<String>> {
+    match bytes(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        bytes => Ok(Some(decode(&bytes?))),
+    }
 }
 
 /// Reads a file that may be text, without decoding it.
@@ -50,19 +70,11 @@ pub fn tail(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Decodes UTF-8 or UTF-16. Letters of other encodings become U+FFFD, which a comment may have.
+/// Decodes UTF-8, or UTF-16 with a byte order mark. Letters of other encodings become U+FFFD, which
+/// a comment may have.
 #[must_use]
 pub fn decode(bytes: &[u8]) -> String {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks();
-        let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units) + &String::from_utf8_lossy(rest)
-    };
-    let text = match bytes {
-        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => utf16(u16::from_be_bytes),
-        _ => String::from_utf8_lossy(bytes).into_owned(),
-    };
+    let (text, ..) = encoding_rs::UTF_8.decode(bytes);
     // Certificates that were joined with `cat` have marks in the middle as well.
     text.replace('\u{feff}', "")
         .replace("\r\n", "\n")
@@ -87,11 +99,24 @@ mod tests {
     }
 
     #[test]
+    fn text_with_nul_bytes_is_refused_with_the_remedy() {
+        // The arguments of this process end in NUL.
+        let error = text(Path::new("/proc/self/cmdline"))
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.contains("UTF-16") && error.contains("UTF-8"),
+            "{error}"
+        );
+    }
+
+    #[test]
     fn all_encodings_and_line_ends_give_the_same_text() {
         for text in ["a\nü\n", "\u{feff}a\r\n\u{feff}ü\r\n", "a\rü\r"] {
             assert_eq!(decode(text.as_bytes()), "a\nü\n");
             for order in [u16::to_le_bytes, u16::to_be_bytes] {
-                let bytes: Vec<u8> = text.encode_utf16().flat_map(order).collect();
+                let marked = format!("\u{feff}{text}");
+                let bytes: Vec<u8> = marked.encode_utf16().flat_map(order).collect();
                 assert_eq!(decode(&bytes), "a\nü\n");
             }
         }

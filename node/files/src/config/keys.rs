@@ -272,7 +272,7 @@ impl Key {
                 step,
                 set,
             } => {
-                let bytes = within(value::parse_size(text).ok_or("not a size")?, min, max)?;
+                let bytes = within(input::size(text).ok_or("not a size")?, min, max)?;
                 if !bytes.is_multiple_of(step) {
                     return Err("not a valid multiple".into());
                 }

@@ -121,22 +121,11 @@ pub(super) fn is_none(text: &str) -> bool {
         && matches!(usual_word(text).as_str(), "" | "none" | "null" | "off")
 }
 
-/// `250ms`, `0.5s`, `5min`, `2 hours`, `7d`; a plain number is seconds.
+/// A duration in whole milliseconds, rounded up, as a node keeps its times.
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    let (number, unit) = split_unit(text);
-    let ms_per_unit = match unit.to_ascii_lowercase().as_str() {
-        // systemd reads this as months.
-        _ if unit == "M" => return None,
-        "ms" | "msec" | "millisecond" | "milliseconds" => 1,
-        "" | "s" | "sec" | "secs" | "second" | "seconds" => 1_000,
-        "m" | "min" | "mins" | "minute" | "minutes" => MINUTE_MS,
-        "h" | "hr" | "hrs" | "hour" | "hours" => 60 * MINUTE_MS,
-        "d" | "day" | "days" => DAY_MS,
-        "w" | "week" | "weeks" => 7 * DAY_MS,
-        _ => return None,
-    };
-    scale(number, ms_per_unit).map(Duration::from_millis)
+    let ms = input::duration(text)?.as_micros().div_ceil(1_000);
+    ms.try_into().ok().map(Duration::from_millis)
 }
 
 /// A lifetime in seconds, rounded up, as messages carry it.
@@ -164,22 +153,7 @@ pub(super) fn show_duration(duration: Duration) -> String {
     )
 }
 
-/// `4096`, `64KiB`, `64mb`, `1.5G`; a plain number is bytes, and every unit is a power of 1,024.
-#[must_use]
-pub fn parse_size(text: &str) -> Option<u64> {
-    let (number, unit) = split_unit(text);
-    let shift = match unit.to_ascii_lowercase().as_str() {
-        "" | "b" | "bytes" => 0,
-        "k" | "kb" | "ki" | "kib" => 10,
-        "m" | "mb" | "mi" | "mib" => 20,
-        "g" | "gb" | "gi" | "gib" => 30,
-        "t" | "tb" | "ti" | "tib" => 40,
-        _ => return None,
-    };
-    scale(number, 1 << shift)
-}
-
-/// The shortest text that [`parse_size`] reads back.
+/// The shortest text that [`input::size`] reads back.
 pub(super) fn show_size(bytes: u64) -> String {
     let units = [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")];
     let fits = units
@@ -206,9 +180,9 @@ pub(super) fn parse_sync(text: &str) -> Result<SyncPolicy, &'static str> {
         .and_then(|rest| rest.strip_suffix(')'));
     let inside = inside.ok_or("not one of these")?.trim();
     let with_unit = || u64::try_from(parse_duration(inside)?.as_millis()).ok();
-    let ms = match split_unit(inside) {
-        (number, "") => parse_count(number),
-        _ => with_unit(),
+    let ms = match inside.ends_with(char::is_alphabetic) {
+        true => with_unit(),
+        false => parse_count(inside),
     };
     let ms = ms.ok_or("not a whole number")?;
     if ms < SYNC_INTERVAL_MS_MIN {
@@ -264,27 +238,6 @@ pub(super) fn parse_address(text: &str) -> Result<SocketAddr, String> {
     chosen.ok_or_else(|| "the host name has no address".into())
 }
 
-fn split_unit(text: &str) -> (&str, &str) {
-    let end = text.find(|c: char| !c.is_ascii_digit() && c != '.');
-    let (number, unit) = text.split_at(end.unwrap_or(text.len()));
-    (number, unit.trim_start())
-}
-
-/// A decimal number times `unit`, rounded up. The smallest unit has no fractions: the point in
-/// `65.000` bytes separates thousands.
-fn scale(number: &str, unit: u64) -> Option<u64> {
-    let (whole, fraction) = number
-        .split_once('.')
-        .filter(|_| unit > 1)
-        .unwrap_or((number, ""));
-    let digits = u128::from(parse_count(&format!("{whole}{fraction}"))?);
-    let divisor = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
-    (digits * u128::from(unit))
-        .div_ceil(divisor)
-        .try_into()
-        .ok()
-}
-
 /// Time between two syncs for `interval` without a number.
 const SYNC_INTERVAL: Duration = Duration::from_millis(100);
 const SYNC_INTERVAL_MS_MIN: u64 = 1;
@@ -298,13 +251,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_have_units() {
+    fn durations_are_rounded_up_to_milliseconds() {
         for (text, ms) in [
-            ("250ms", 250),
-            ("1s", 1_000),
-            ("5m", 300_000),
-            ("2 h", 7_200_000),
-            ("7", 7_000),
+            ("0.0505", 51),
+            ("1us", 1),
+            ("0.1s", 100),
+            ("100.1d", 8_648_640_000),
         ] {
             assert_eq!(
                 parse_duration(text),
@@ -312,26 +264,6 @@ mod tests {
                 "{text}"
             );
         }
-        for text in [
-            "",
-            "s",
-            "-1s",
-            "1,5s",
-            "1.2.3s",
-            "1.500ms",
-            "1M",
-            "99999999999999999999",
-            "18446744073709551615d",
-        ] {
-            assert_eq!(parse_duration(text), None, "{text}");
-        }
-    }
-
-    #[test]
-    fn sizes_have_units() {
-        assert_eq!(parse_size("64MiB"), Some(64 << 20));
-        assert_eq!(parse_size("65495"), Some(65_495));
-        assert_eq!(parse_size("65.000"), None);
     }
 
     #[test]
@@ -341,7 +273,7 @@ mod tests {
             assert_eq!(parse_duration(&show_duration(duration)), Some(duration));
         }
         for bytes in [1, 1024, 65_495, 64 << 20, 1 << 40] {
-            assert_eq!(parse_size(&show_size(bytes)), Some(bytes));
+            assert_eq!(input::size(&show_size(bytes)), Some(bytes));
         }
     }
 

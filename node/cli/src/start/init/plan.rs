@@ -169,7 +169,7 @@ fn has(settings: &Settings, key: &str, word: &str) -> bool {
 
 /// Whether the operator's own limits leave room for several values of 8 MiB.
 fn has_room_for_long_values(chosen: &Settings) -> bool {
-    let size = |key: &str| chosen.get(key).and_then(|it| files::config::parse_size(it));
+    let size = |key: &str| chosen.get(key).and_then(|it| input::size(it));
     let shards = chosen.get("shards").and_then(|it| it.parse().ok());
     let least = [
         ("memory_max", shards.unwrap_or(16_u64).saturating_mul(32)),
