@@ -52,7 +52,7 @@ impl<'a> Value<'a> {
         unquote(uncomment(self.0, true))
     }
 
-    /// The value as earlier releases read it: they knew only double quotes, and no comment.
+    /// The value with anything that looks like a comment. Only double quotes are removed.
     pub(super) fn literal(self) -> &'a str {
         let text = self.0.trim();
         between(text, ('"', '"')).unwrap_or(text)

@@ -212,7 +212,7 @@ impl Merged {
         }
     }
 
-    /// Overrides the earlier layers. [`Paths`] explains the parameters.
+    /// Overrides the layers below. [`Paths`] explains the parameters.
     pub(super) fn set(
         &mut self,
         key: &Key,

@@ -1,4 +1,4 @@
-//! Finds the file or folder that a setting means.
+//! Finds the file or folder that a setting names.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -17,14 +17,14 @@ pub(super) struct Paths<'a> {
     pub(super) folder: &'a Path,
     /// The value without comment and quotes.
     pub(super) meant: &'a str,
-    /// The value as earlier releases read it. They may have created a folder of this name.
+    /// The value with comment and single quotes. 0.4.0 uses it if a file or folder has this name.
     pub(super) literal: &'a str,
 }
 
 impl Paths<'_> {
     /// The paths, separated by commas. A choice that may surprise the operator is added to `notes`.
     pub(super) fn resolve(&self, notes: &mut Vec<String>) -> Result<String, String> {
-        let paths = self.named(notes)?;
+        let paths = self.named()?;
         let paths = match self.key.kind {
             Kind::Paths { .. } => show(
                 &paths
@@ -46,38 +46,28 @@ impl Paths<'_> {
         Ok(show(&[moved]))
     }
 
-    fn named(&self, notes: &mut Vec<String>) -> Result<String, String> {
-        let (meant, literal): (Vec<&str>, Vec<&str>) = match self.key.kind {
-            Kind::Paths { .. } => (
-                ini::items(self.meant).collect(),
-                self.literal.split(',').collect(),
-            ),
-            Kind::OptionalPath { .. } if value::is_none(self.meant) => {
-                (Vec::new(), vec![self.literal])
-            }
-            _ => (vec![self.meant], vec![self.literal]),
+    fn named(&self) -> Result<String, String> {
+        let names: Vec<&str> = match self.key.kind {
+            Kind::Paths { .. } => ini::items(self.meant).collect(),
+            Kind::OptionalPath { .. } if value::is_none(self.meant) => Vec::new(),
+            _ => vec![self.meant],
         };
-        if meant.len() > PATHS_MAX {
+        if names.len() > PATHS_MAX {
             return Err(format!("more than {PATHS_MAX} files: join them into one"));
         }
-        let meant = meant.into_iter().filter(|name| !name.is_empty());
-        let meant: Result<Vec<PathBuf>, String> =
-            meant.map(|name| self.find(name, notes)).collect();
-        let literal = literal
-            .into_iter()
-            .map(str::trim)
-            .filter(|name| !name.is_empty());
-        let literal: Vec<PathBuf> = literal.map(|name| self.folder.join(name)).collect();
-        let exists = !literal.is_empty() && literal.iter().all(|path| path.exists());
-        if !exists || meant.as_ref() == Ok(&literal) {
-            return meant.map(|paths| show(&paths));
+        let names = names.into_iter().filter(|name| !name.is_empty());
+        let paths: Result<Vec<_>, _> = names.map(|name| self.find(name)).collect();
+        // Otherwise a node could start on a new, empty folder beside the one with its data.
+        let literal = self.literal.trim();
+        let whole = [self.folder.join(literal)];
+        if !literal.is_empty() && whole[0].exists() && paths.as_deref() != Ok(&whole) {
+            return Err(format!(
+                "`{}` exists under this whole name: to use it, write its absolute path in double \
+                 quotes; otherwise rename it while the node is stopped",
+                whole[0].display()
+            ));
         }
-        let literal = show(&literal);
-        notes.push(format!(
-            "using `{literal}`, which exists under this whole name; rename it while the node is \
-             stopped, and set the new name"
-        ));
-        Ok(literal)
+        paths.map(|paths| show(&paths))
     }
 
     /// The file itself, or its credential if the file cannot be read.
@@ -126,7 +116,7 @@ impl Paths<'_> {
         }
     }
 
-    fn find(&self, name: &str, notes: &mut Vec<String>) -> Result<PathBuf, String> {
+    fn find(&self, name: &str) -> Result<PathBuf, String> {
         if name.contains(char::REPLACEMENT_CHARACTER) {
             return Err("the encoding of a letter is unknown: save the file as UTF-8".into());
         }
@@ -136,26 +126,12 @@ impl Paths<'_> {
                 env::home_dir().ok_or("this user has no home folder: write the whole path")?;
             return Ok(home.join(rest.trim_start_matches('/')));
         }
-        let path = self.folder.join(name);
-
-        if path.exists() {
-            return Ok(path);
-        }
         if first.starts_with(['~', '$', '"', '\'']) {
             return Err(
                 "only ~, $HOME and closed quotes are understood: write the whole path".into(),
             );
         }
-        // The place where the node writes must not depend on the folder in which it is started.
-        let is_written = matches!(self.key.name, "data_dir" | "log_file");
-        if is_written || !Path::new(name).is_file() {
-            return Ok(path);
-        }
-        notes.push(format!(
-            "using `{name}` of the working folder, because `{}` does not exist",
-            path.display()
-        ));
-        Ok(name.into())
+        Ok(self.folder.join(name))
     }
 }
 

@@ -115,13 +115,14 @@ fn doubtful_values_are_refused_unless_a_flag_replaces_them() {
 }
 
 #[test]
-fn a_folder_that_exists_under_the_whole_name_is_used_with_a_warning() {
+fn a_folder_that_exists_under_the_whole_name_is_refused_with_the_remedy() {
     let dir = workdir::create("forms");
-    for name in ["data ; the log", "~/data", "'data'", "none"] {
+    for name in ["data ; the log", "~/data", "'data'", "none", "$STATE"] {
         fs::create_dir_all(dir.join(name)).unwrap();
-        let config = load(&dir, &format!("data_dir = {name}")).unwrap();
-        assert_eq!(config.data_dir, Some(dir.join(name)));
-        assert!(config.notes[0].contains("node.ini:5: data_dir: using"));
+        let error = load(&dir, &format!("data_dir = {name}")).unwrap_err();
+        assert!(error.contains("absolute path in double quotes"), "{error}");
+        let line = format!("data_dir = \"{}\"", dir.join(name).display());
+        assert_eq!(load(&dir, &line).unwrap().data_dir, Some(dir.join(name)));
     }
 }
 
@@ -187,17 +188,26 @@ fn a_password_is_neither_printed_nor_logged() {
 #[test]
 fn a_file_of_another_module_starts_a_node() {
     let plan = Plan::local("forms")
-        .set("hostkey = keys/host.pem\ndata_file = dht.db\ndata_dir = keys\n[gossip]\ndegree: 3");
+        .set("hostkey = host.pem\ndata_file = dht.db\ndata_dir = keys\n[gossip]\ndegree: 3");
     plan.write(&Authority::create("forms"));
     fs::write(plan.ini_path(), plan.ini().split_once('\n').unwrap().1).unwrap();
     let working = workdir::create("working");
-    fs::create_dir(working.join("keys")).unwrap();
-    fs::rename(plan.dir.join("key.pem"), working.join("keys/host.pem")).unwrap();
+    fs::rename(plan.dir.join("key.pem"), working.join("host.pem")).unwrap();
+    let ini = plan.ini_path().display().to_string();
+    let check = Process::start_with(
+        &binaries::chordite(),
+        &["serve", "--check", "-c", &ini],
+        |command| {
+            command.current_dir(&working);
+        },
+    );
+    let said = check.wait(secs(20)).stderr;
+    assert!(said.contains("host.pem of the working folder"), "{said}");
+    fs::rename(working.join("host.pem"), plan.dir.join("host.pem")).unwrap();
     let mut node = plan.start_with(|command| {
         command.current_dir(&working);
     });
     node.wait_ready();
-    node.wait_log(&["warn", "hostkey", "working folder"]);
     node.wait_log(&["warn", "`data_file` has no effect"]);
     assert!(
         node.plan.dir.join("keys").is_dir(),
