@@ -1,8 +1,8 @@
 //! The file of a backup: the line `chordite backup 1`, then blocks of entries, then an empty block.
 //! Numbers are little-endian. `/backup` and `/restore` exchange the entries of one block at a time.
 //!
-//! A partial backup begins with `chordite backup p`, which older versions refuse. Its first block is
-//! a line of text that says what may be missing.
+//! A partial backup begins with `chordite backup p`, so that it never passes for a whole one. Its
+//! first block is a line of text that says what may be missing.
 //!
 //! ```text
 //! block   bytes  field
@@ -24,7 +24,7 @@ use std::io::{self, Read, Write};
 use proto::id::Id;
 use proto::key::Key;
 use proto::label::Kind;
-use proto::limits::{LONG_VALUE_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};
+use proto::limits::{LONG_VALUE_BYTES_MAX, NAME_BYTES_MAX};
 use redis_commands::packed;
 use storage::store::record::Record;
 use thiserror::Error;
@@ -34,9 +34,7 @@ use crate::rewrite::watch::Watch;
 
 /// A block with so many bytes takes no further entry.
 pub const BLOCK_BYTES: usize = 1 << 20;
-pub const BLOCK_BYTES_MAX: usize = BLOCK_BYTES + VALUE_BYTES_MAX + NAME_BYTES_MAX + 46;
-/// The same in a ring whose `value_max` is above 1 MiB.
-pub const LONG_BLOCK_BYTES_MAX: usize = BLOCK_BYTES_MAX + LONG_VALUE_BYTES_MAX - VALUE_BYTES_MAX;
+pub const BLOCK_BYTES_MAX: usize = BLOCK_BYTES + LONG_VALUE_BYTES_MAX + NAME_BYTES_MAX + 46;
 
 pub const FORMAT: u8 = 1;
 
@@ -276,7 +274,7 @@ impl<R: Read> Reader<R> {
         let (mut length, mut checksum) = ([0; 4], [0; 32]);
         fill(&mut length)?;
         let length = u32::from_le_bytes(length) as usize;
-        if length > LONG_BLOCK_BYTES_MAX {
+        if length > BLOCK_BYTES_MAX {
             return Err(ReadError::Damaged(at));
         }
         // This code is generic, and `resize` would fill byte by byte in an unoptimised caller.

@@ -3,23 +3,11 @@
 use std::fs;
 use std::path::Path;
 
-/// The resident memory of a node whose store is full, with small buffers for its clients.
-#[must_use]
-pub const fn resident_max(memory_max: u64) -> u64 {
-    resident_sum(memory_max, SMALL_BUFFERS_BYTES)
-}
-
 /// The resident memory of a node whose store and whose buffers for clients are both full.
 #[must_use]
-pub const fn resident_sum(memory_max: u64, buffers_max: u64) -> u64 {
-    let used = memory_max + buffers_max;
-    used + used / 4 + BASE_BYTES
-}
-
-/// Adds the memory of further shards to [`resident_sum`].
-#[must_use]
 pub const fn resident_of_shards(memory_max: u64, buffers_max: u64, shards: u8) -> u64 {
-    resident_sum(memory_max, buffers_max) + further_shards_bytes(shards)
+    let used = memory_max + buffers_max;
+    used + used / 4 + BASE_BYTES + further_shards_bytes(shards)
 }
 
 /// [`BASE_BYTES`] covers the first shards.
@@ -41,9 +29,10 @@ pub(super) fn default_memory(usual: u64, limit: u64, shards: u8) -> u64 {
 }
 
 /// The largest `memory_max` for a limit, in whole MiB. A small node needs less than
-/// [`resident_max`], so it gets a quarter of the limit.
+/// [`resident_of_shards`], so it gets a quarter of the limit.
 fn within(limit: u64) -> u64 {
-    (limit.saturating_sub(resident_max(0)) / 5 * 4).max(limit / 4) >> 20 << 20
+    let empty = resident_of_shards(0, SMALL_BUFFERS_BYTES, 1);
+    (limit.saturating_sub(empty) / 5 * 4).max(limit / 4) >> 20 << 20
 }
 
 /// The `buffers_max` that a full store and its shards leave of a limit, in whole MiB, but at least
@@ -65,7 +54,7 @@ pub(super) fn ram() -> Option<u64> {
 /// The lowest memory limit of this process's cgroup and those above it. `memory.high` counts too,
 /// because the kernel stalls a process above it.
 #[must_use]
-pub fn cgroup_limit() -> Option<u64> {
+pub(crate) fn cgroup_limit() -> Option<u64> {
     limit_of(
         &fs::read_to_string("/proc/self/cgroup").ok()?,
         Path::new("/sys/fs/cgroup"),
@@ -148,7 +137,7 @@ mod tests {
     #[test]
     fn a_full_node_fits_its_limit() {
         assert_eq!(within(512 << 20), 307 << 20);
-        assert!(resident_max(307 << 20) <= 512 << 20);
+        assert!(resident_of_shards(307 << 20, SMALL_BUFFERS_BYTES, 1) <= 512 << 20);
         assert_eq!(within(128 << 20), 32 << 20);
     }
 }

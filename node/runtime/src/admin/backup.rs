@@ -13,7 +13,7 @@ use axum::extract::State;
 use axum::http::header::CONTENT_LENGTH;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
-use data::backup::{BLOCK_BYTES, Entry, LONG_BLOCK_BYTES_MAX};
+use data::backup::{BLOCK_BYTES, BLOCK_BYTES_MAX, Entry};
 use engine::scan::ScanRequest;
 use files::utc::wall_clock;
 use futures_util::future::try_join_all;
@@ -209,13 +209,10 @@ async fn receive(headers: &HeaderMap, body: Body) -> Result<Bytes, Refusal> {
             "the entries arrive too slowly".into(),
         )
     };
-    let body = timeout(
-        Duration::from_secs(60),
-        to_bytes(body, LONG_BLOCK_BYTES_MAX),
-    )
-    .await
-    .map_err(late)?;
-    // A declared length of 0 is no such fault.
+    let body = timeout(Duration::from_secs(60), to_bytes(body, BLOCK_BYTES_MAX))
+        .await
+        .map_err(late)?;
+    // Older versions of `chordite restore` test their role with a declared length of 0.
     if body.as_ref().is_ok_and(Bytes::is_empty) && !headers.contains_key(CONTENT_LENGTH) {
         return Err(bad(
             "the request has no body and no Content-Length: check for a line break in a header, such as the password",
@@ -223,7 +220,7 @@ async fn receive(headers: &HeaderMap, body: Body) -> Result<Bytes, Refusal> {
     }
     body.map_err(|_| {
         bad(&format!(
-            "the body is cut off, or has more than {LONG_BLOCK_BYTES_MAX} bytes"
+            "the body is cut off, or has more than {BLOCK_BYTES_MAX} bytes"
         ))
     })
 }
