@@ -172,7 +172,7 @@ impl Export {
 
     /// Passes the value of each key to `take`, unless it is deleted or has expired at `wall_ms`. Each
     /// pass over the logs keeps a share of the slots, so that many folders fit into the memory of one host.
-    pub fn each_value<E: From<ExportError>>(
+    pub(crate) fn each_value<E: From<ExportError>>(
         &self,
         wall_ms: u64,
         watch: &mut Watch<'_>,

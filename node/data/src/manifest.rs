@@ -143,10 +143,10 @@ pub const FORMAT: u32 = 2;
 
 /// The version of a folder whose logs may have entries of format 3. A program without that format
 /// would take these for damage, and refuses the folder by this number.
-pub const FORMAT_UPGRADED: u32 = 3;
+pub(crate) const FORMAT_UPGRADED: u32 = 3;
 
 /// The version of a folder whose logs may have ranks.
-pub const FORMAT_RANKED: u32 = 4;
+pub(crate) const FORMAT_RANKED: u32 = 4;
 
 /// The version of a folder whose logs may have deltas, sets and flush tombstones, with or without ranks.
 pub const FORMAT_DELTAS: u32 = 5;
@@ -268,7 +268,7 @@ impl Manifest {
 
     /// The folder of the generation in use.
     #[must_use]
-    pub fn generation_path(&self, dir: &Path) -> PathBuf {
+    pub(crate) fn generation_path(&self, dir: &Path) -> PathBuf {
         generation_path(dir, self.generation)
     }
 
@@ -341,7 +341,7 @@ pub fn raise_levels(
 
 /// The folder of a generation below `dir`.
 #[must_use]
-pub fn generation_path(dir: &Path, generation: u64) -> PathBuf {
+pub(crate) fn generation_path(dir: &Path, generation: u64) -> PathBuf {
     dir.join(format!("{GENERATION_PREFIX}{generation}"))
 }
 

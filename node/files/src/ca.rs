@@ -33,7 +33,7 @@ pub const CA_CERT_FILE: &str = "ca.pem";
 /// The certificates of [`CA_CERT_FILE`] without its revocation lists, for applications.
 pub const APP_CA_FILE: &str = "app-ca.pem";
 /// The authority's private key.
-pub const CA_KEY_FILE: &str = "ca-key.pem";
+const CA_KEY_FILE: &str = "ca-key.pem";
 /// An identity's private key.
 pub const KEY_FILE: &str = "key.pem";
 /// An identity's certificate.

@@ -120,7 +120,7 @@ fn is_exhausted(error: &io::Error) -> bool {
 }
 
 /// The file system on which `path` lies or would be created, if it keeps its files only in memory.
-pub fn volatile_kind(path: &Path) -> Option<&'static str> {
+pub(crate) fn volatile_kind(path: &Path) -> Option<&'static str> {
     let path = std::path::absolute(path).ok()?;
     let nearest = path.ancestors().find_map(|it| rustix::fs::statfs(it).ok());
     // The numbers are those of statfs(2).

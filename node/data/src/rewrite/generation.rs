@@ -50,7 +50,7 @@ impl Generation {
     }
 
     #[must_use]
-    pub const fn shard_count(&self) -> u8 {
+    pub(crate) const fn shard_count(&self) -> u8 {
         self.shards
     }
 

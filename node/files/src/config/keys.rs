@@ -201,7 +201,7 @@ pub fn reference() -> String {
 impl Key {
     /// Whether the file, the environment or a flag must set it.
     #[must_use]
-    pub const fn is_required(&self) -> bool {
+    pub(crate) const fn is_required(&self) -> bool {
         self.default.is_none()
     }
 
