@@ -169,10 +169,7 @@ pub(crate) struct Parameters {
     name: String,
     /// The length of the ring's successor lists.
     pub(crate) successors: usize,
-    /// The first release does not tell it.
-    #[serde(default)]
     pub(crate) replication: u8,
-    #[serde(default)]
     pub(crate) minority: String,
     /// Only an open ring has one.
     pub(crate) difficulty: Option<u8>,

@@ -163,7 +163,7 @@ const DEFAULT: &str = "127.0.0.1:7601";
 const ADMIN_PORT: u16 = 7601;
 
 /// The port of `http_address` in the bundles of `init`.
-pub(crate) const TLS_PORT: u16 = 7801;
+const TLS_PORT: u16 = 7801;
 
 const CA_VARIABLE: &str = "CHORDITE_TLS_CA";
 

@@ -6,5 +6,5 @@ pub(crate) mod dev;
 pub(crate) mod found;
 pub(crate) mod init;
 pub(crate) mod install;
-pub(crate) mod preset;
+mod preset;
 pub(crate) mod serve;

@@ -2,7 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod client;
-pub(crate) mod collection;
+mod collection;
 pub(crate) mod key;
 pub(crate) mod keys;
 pub(crate) mod private;

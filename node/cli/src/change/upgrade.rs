@@ -51,10 +51,6 @@ impl Upgrade {
         let said = answer.text().trim_end().to_owned();
         match answer.status {
             200 => print::done(&said, self.json, serde_json::json!({})),
-            404 => Err(Failure::new(
-                Exit::Absent,
-                format!("the node at {node} runs an older version: install the new one there"),
-            )),
             202 | 409 => Err(Failure::new(Exit::Absent, said)),
             status => Err(Failure::new(
                 Exit::Network,

@@ -16,11 +16,8 @@ use crate::{duration, print};
 #[derive(Args, Debug)]
 pub(crate) struct Ready {
     /// Also demand that all copies in its ring are complete
-    #[arg(long)]
+    #[arg(long, visible_alias = "level")]
     in_sync: bool,
-    /// The older name of --in-sync
-    #[arg(long)]
-    level: bool,
     /// Tell instead whether the ring serves all keys if this host stops now
     #[arg(long)]
     to_stop: bool,
@@ -28,7 +25,7 @@ pub(crate) struct Ready {
     #[arg(long, requires = "to_stop")]
     or_outside: bool,
     /// Tell instead whether it can serve or relay any key, as a load balancer asks
-    #[arg(long, conflicts_with_all = ["in_sync", "level", "to_stop"])]
+    #[arg(long, conflicts_with_all = ["in_sync", "to_stop"])]
     serving: bool,
     /// Wait so long for it
     #[arg(long, value_name = "TIME", default_value = "0", value_parser = duration::parse_or_zero)]
@@ -42,22 +39,17 @@ pub(crate) struct Ready {
 
 impl Ready {
     pub(crate) fn run(&self) -> Result<Exit, Failure> {
-        let (is_ready, said) = repeat(
-            self.wait,
-            || self.ask(),
-            |(is_ready, said)| *is_ready || said == TOO_OLD,
-        );
+        let (is_ready, said) = repeat(self.wait, || self.ask(), |(is_ready, _)| *is_ready);
         print::done(&said, self.json, serde_json::json!({ "ready": is_ready }))?;
         Ok(if is_ready { Exit::Ok } else { Exit::Absent })
     }
 
-    /// The query says `level`, because an older node ignores `in-sync`.
     fn query(&self) -> String {
-        let in_sync = self.in_sync || self.level;
+        let in_sync = self.in_sync;
         match self.to_stop {
-            true => format!("to-stop&level={in_sync}"),
+            true => format!("to-stop&in-sync={in_sync}"),
             false if self.serving => "serving".into(),
-            false => format!("level={in_sync}"),
+            false => format!("in-sync={in_sync}"),
         }
     }
 
@@ -67,14 +59,6 @@ impl Ready {
             return (true, "ready to stop: this node is outside the ring".into());
         }
         match readyz(&self.admin, &self.query()) {
-            // An older node ignores the question.
-            Ok(answer)
-                if self.to_stop
-                    && answer.status == 200
-                    && !answer.text().contains("ready to stop") =>
-            {
-                (false, TOO_OLD.into())
-            }
             Ok(answer) => (answer.status == 200, answer.text().trim_end().to_owned()),
             Err(failure) => (false, failure.message),
         }
@@ -87,7 +71,7 @@ pub(crate) fn wait(
     is_in_sync: bool,
     limit: Duration,
 ) -> Result<Response, Failure> {
-    let ask = || readyz(admin, &format!("level={is_in_sync}"));
+    let ask = || readyz(admin, &format!("in-sync={is_in_sync}"));
     repeat(limit, ask, |answer| {
         answer.as_ref().is_ok_and(|it| it.status == 200)
     })
@@ -98,14 +82,11 @@ fn readyz(admin: &AdminArgs, query: &str) -> Result<Response, Failure> {
 }
 
 /// Reads the answer of `/readyz?serving`. A node that stops may still hand over its values, and one
-/// whose cores are late cannot tell.
+/// whose shards are late cannot tell.
 fn is_outside(answer: &Response) -> bool {
     let lacks = |check| answer.text().contains(&format!("[-] {check}"));
     answer.status == 503 && !lacks(NOT_STOPPING) && !lacks(CORES_ANSWER)
 }
-
-const TOO_OLD: &str = "the node runs an older version, and cannot tell: use `chordite ready \
-                       --level` on all hosts";
 
 #[cfg(test)]
 mod tests {
@@ -120,12 +101,12 @@ mod tests {
     }
 
     #[test]
-    fn both_names_of_in_sync_ask_what_older_nodes_understand() {
-        assert_eq!(query("ready").unwrap(), "level=false");
+    fn both_names_of_in_sync_ask_the_same() {
+        assert_eq!(query("ready").unwrap(), "in-sync=false");
         for flag in ["--in-sync", "--level"] {
             let with = |more| query(&format!("ready {flag}{more}"));
-            assert_eq!(with("").unwrap(), "level=true");
-            assert_eq!(with(" --to-stop").unwrap(), "to-stop&level=true");
+            assert_eq!(with("").unwrap(), "in-sync=true");
+            assert_eq!(with(" --to-stop").unwrap(), "to-stop&in-sync=true");
             assert_eq!(with(" --serving"), None);
         }
     }

@@ -188,7 +188,7 @@ fn installed_folder(file: Option<&Path>) -> Option<&Path> {
 
 /// Loads a configuration whose defaults fit this host and its data folder. With a `bundle`, that
 /// is the folder which the service has with the files in there.
-pub(crate) fn load_here(
+fn load_here(
     file: Option<&Path>,
     environment: Vec<(String, String)>,
     flags: &[Flag],

@@ -1,4 +1,4 @@
-//! Command lines and configurations of the first release still work.
+//! Command lines and configurations that name little, or flags without effect, work.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +12,7 @@ use harness::serve::{Plan, Serve};
 use harness::{binaries, http};
 
 #[test]
-fn its_flags_are_accepted() {
+fn flags_without_effect_are_accepted() {
     let node = RingBuilder::new(1).single();
     let api = node.plan.api();
     let put = run(
@@ -34,7 +34,7 @@ fn its_flags_are_accepted() {
 }
 
 #[test]
-fn its_settings_need_not_fit_later_defaults() {
+fn some_settings_need_not_fit_the_defaults_of_others() {
     for (key, value, status) in [
         ("segment_bytes", "256KiB", 200),
         ("ttl_default", "7d", 200),
@@ -60,8 +60,8 @@ fn nodes_that_name_no_redis_ports_share_a_host() {
     }
     let switch = Switch::create(1);
     let start = || {
-        let plan = Plan::local("first");
-        plan.write(&Authority::create("first"));
+        let plan = Plan::local("sparse");
+        plan.write(&Authority::create("sparse"));
         let ini = plan
             .ini()
             .replace("resp_address", ";")
@@ -87,9 +87,9 @@ fn the_dht_api_address_is_enough_to_put_and_get() {
     let switch = Switch::create(2);
     let plan = Plan {
         host: switch.address(0),
-        ..Plan::local("first")
+        ..Plan::local("sparse")
     };
-    plan.write(&Authority::create("first"));
+    plan.write(&Authority::create("sparse"));
     fs::write(
         plan.ini_path(),
         plan.ini().replace(&plan.at(0), "0.0.0.0:7401"),

@@ -32,7 +32,7 @@ pub(super) fn examine(config: &Config) -> Option<Finding> {
     let hosts = match members {
         Some(members) if is_service => members.len() + 1,
         Some(members) => BTreeSet::from_iter(members.keys().chain(listed).chain([own])).len(),
-        // Earlier versions keep no list, but they store this level when they meet a second host.
+        // The folder may have no list, but its node has stored this level on meeting a second host.
         None if level == FormatLevel::New => listed.len().max(2),
         None if level > FormatLevel::New => listed.len(),
         None => return None,

@@ -37,7 +37,7 @@ fn uring() -> Finding {
                 "available: {how}; monitoring may show an idle shard as I/O wait, although it waits for the network"
             ),
         ),
-        Err(why) => Finding::warn("io_uring", format!("refused: {why}"), "cores use epoll"),
+        Err(why) => Finding::warn("io_uring", format!("refused: {why}"), "shards use epoll"),
     }
 }
 
@@ -46,7 +46,7 @@ fn locked_memory() -> Finding {
     match getrlimit(Resource::Memlock).current {
         Some(bytes) if bytes < needed => Finding::warn(
             "locked memory",
-            format!("{bytes} bytes, {needed} needed for one io_uring a core"),
+            format!("{bytes} bytes, {needed} needed for one io_uring a shard"),
             "raise it (ulimit -l, LimitMEMLOCK=)",
         ),
         Some(bytes) => Finding::fine("locked memory", format!("{bytes} bytes")),

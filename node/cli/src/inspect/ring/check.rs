@@ -34,7 +34,7 @@ impl Verdict {
     }
 
     /// Whether, in addition, every member knows its true neighbours.
-    pub(crate) fn is_ideal(&self) -> bool {
+    fn is_ideal(&self) -> bool {
         self.is_clean() && self.flaws.is_empty()
     }
 

@@ -17,7 +17,7 @@ use numbers::{latency, mebibytes, rate};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Look {
-    pub(super) has_colours: bool,
+    has_colours: bool,
 }
 
 impl Look {

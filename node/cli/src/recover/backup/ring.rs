@@ -9,9 +9,8 @@ use files::exit::Exit;
 use proto::key::Key;
 use proto::label::Kind;
 use serde::Deserialize;
-use storage::store::record::is_expired;
 
-use super::{Sink, wall_ms};
+use super::Sink;
 use crate::admin::AdminArgs;
 use crate::failure::Failure;
 use crate::http::Response;
@@ -87,16 +86,10 @@ impl RingArgs {
 
     /// Reads the values that the node itself stores.
     pub(super) fn copy_host(&self, sink: &mut Sink<'_>) -> Result<(), Failure> {
-        let too_old = || {
-            Failure::new(
-                Exit::Network,
-                "the node's version has no partial backups: stop it, and read its folder with --from",
-            )
-        };
         let mut cursor = "0".to_owned();
         loop {
             let page = self.ask("GET", &format!("/backup?copies={cursor}"), &[])?;
-            cursor = page.header("chordite-next").ok_or_else(too_old)?.into();
+            cursor = page.header("chordite-next").ok_or_else(garbled)?.into();
             sink(&page.body)?;
             if cursor == "0" {
                 return Ok(());
@@ -111,15 +104,7 @@ impl RingArgs {
             block.entries.len() as u64,
             number(&answer, "chordite-count")?,
         );
-        // An older node does not count the expired entries.
-        let expired = number(&answer, "chordite-expired").unwrap_or_else(|_| {
-            let latest_ms = wall_ms() + CLOCK_SKEW_MS_MAX;
-            block
-                .entries
-                .iter()
-                .filter(|it| is_expired(it.expiry_ms, latest_ms))
-                .count() as u64
-        });
+        let expired = number(&answer, "chordite-expired")?;
         if sent
             .checked_sub(stored.saturating_add(differing))
             .is_none_or(|skipped| skipped > expired)
@@ -145,7 +130,7 @@ impl RingArgs {
         let answer = self.ask("POST", "/restore", entries)?;
         let differing = number(&answer, "chordite-differing").map_err(|_| {
             Failure::usage(
-                "a node before version 0.5.0 replaces the present values: update it, or give --replace",
+                "a node of version 0.4.0 replaces the present values: update it, or give --replace",
             )
         })?;
         Ok((answer, differing))
@@ -190,7 +175,7 @@ impl RingArgs {
                 Ok((node, answer)) if answer.status == 404 => {
                     return Err(Failure::new(
                         Exit::Network,
-                        format!("{node} is no admin address, or its version has no backups"),
+                        format!("{node} is no admin address"),
                     ));
                 }
                 Ok((node, answer)) => return Err(admin::refusal(node, &answer)),
@@ -220,5 +205,3 @@ pub(super) fn garbled() -> Failure {
 /// The most keys in a block, so that a request ends within its time limit on a slow ring too.
 const KEYS_MAX: usize = 1_024;
 const PAUSE: Duration = Duration::from_secs(1);
-/// A node that is further from the time of its ring is not ready.
-const CLOCK_SKEW_MS_MAX: u64 = 2_000;

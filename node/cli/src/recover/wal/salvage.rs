@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use data::rewrite::salvage::{Loss, Salvage as Reading};
+use data::rewrite::salvage::{self, Loss};
 use data::rewrite::watch::Watch;
 use data::rewrite::{Layout, RewriteError};
 use files::config::Config;
@@ -89,7 +89,7 @@ impl Salvage {
     fn salvage(&self, folder: &LockedFolder, watch: &mut Watch<'_>) -> Result<Report, Failure> {
         let (dir, manifest) = (folder.path(), folder.manifest());
         let layout = layout(folder)?;
-        let reading = Reading::examine(dir, manifest, &layout, folder.key, watch)?;
+        let reading = salvage::Salvage::examine(dir, manifest, &layout, folder.key, watch)?;
         let mut report = Report::of(folder, &reading);
         if self.dry_run || report.outcome == Outcome::NothingToDo {
             return Ok(report);
@@ -108,7 +108,7 @@ impl Salvage {
 }
 
 impl Report {
-    fn of(folder: &LockedFolder, reading: &Reading) -> Self {
+    fn of(folder: &LockedFolder, reading: &salvage::Salvage) -> Self {
         let losses = reading.losses();
         let outcome = if losses.is_empty() {
             Outcome::NothingToDo

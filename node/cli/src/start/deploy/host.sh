@@ -1,8 +1,8 @@
 # shellcheck shell=sh
 # The side of `chordite deploy` that runs on a host, as root. ssh.rs describes its protocol.
 #
-# The host may have an older release or another architecture, so this script uses only a POSIX shell,
-# systemd's tools and released commands. An action runs to its end even if the connection is lost, and
+# The host may have version 0.4.0 or another architecture, so this script uses only a POSIX shell,
+# systemd's tools and commands of 0.4.0. An action runs to its end even if the connection is lost, and
 # fails with one of Chordite's exit codes.
 
 PATH=$PATH:/usr/local/bin:/usr/sbin:/sbin

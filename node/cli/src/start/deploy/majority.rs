@@ -73,8 +73,8 @@ impl Modes<'_> {
         if is_in_memory && !self.running.is_empty() {
             return Some(("a stop would lose the values of nodes in memory".into(), ""));
         }
-        let is_old = |it: &Value| it["format"].as_u64().is_none_or(|format| format < 3);
-        (self.running.iter().any(is_old)).then(|| {
+        let has_format_2 = |it: &Value| it["format"].as_u64().is_none_or(|format| format < 3);
+        (self.running.iter().any(has_format_2)).then(|| {
             (
                 "it has format 2".into(),
                 ", run `chordite upgrade` on a host",

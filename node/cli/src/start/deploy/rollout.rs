@@ -228,12 +228,7 @@ impl Rollout<'_, '_> {
                 it.ready(host, Some("--to-stop"))
             }),
         };
-        allowed.map_err(|it| match it.exit {
-            Exit::Usage if it.message.contains("--to-stop") => {
-                it.and("update such an old program by hand, as docs/UPGRADING.md says")
-            }
-            _ => it.and(&format!("{host} has not been stopped")),
-        })
+        allowed.map_err(|it| it.and(&format!("{host} has not been stopped")))
     }
 
     pub(super) fn await_replicas(&mut self) -> Result<(), Failure> {

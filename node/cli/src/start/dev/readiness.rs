@@ -71,7 +71,7 @@ impl<'a> Readiness<'a> {
     /// it up, its writes can end without a known outcome.
     fn ask_in_sync(&self) -> Result<(), String> {
         for node in &self.plan.nodes {
-            answer(&node.config, "/readyz?verbose&level")
+            answer(&node.config, "/readyz?verbose&in-sync")
                 .map_err(|why| format!("node {}: {why}", node.index))?;
             // Unless the ring is open, that node has asked all others.
             if node.config.work().is_none() {

@@ -75,7 +75,7 @@ pub(super) fn amend(lines: &[String]) -> Result<(), Failure> {
 
 /// Installs this program, the user and the unit, unless the package has done so.
 pub(super) fn prepare() -> Result<(), Failure> {
-    // Older packages have the unit below /lib, which is not everywhere a link to /usr/lib.
+    // A package from before 0.4.0 has left its unit below /lib, which is not everywhere a link to /usr/lib.
     let packaged = ["/usr/lib/systemd/system", "/lib/systemd/system"];
     if packaged.iter().any(|it| Path::new(it).join(UNIT).exists()) {
         return Ok(());

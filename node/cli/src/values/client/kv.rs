@@ -54,7 +54,7 @@ impl KvClient {
             new.value,
         )?;
         let stored = stored.ok_or_else(|| {
-            let why = "the node has no page for values: it runs an earlier version";
+            let why = "this server has no page for values";
             Failure::new(Exit::Network, why)
         })?;
         if stored.header("chordite-sha256") != new.sha256 {
