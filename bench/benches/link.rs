@@ -110,7 +110,7 @@ fn config(folder: &Path, name: &str) -> Arc<LinkConfig> {
         ring: "bench".to_owned(),
         expires: ca::in_days(1),
     };
-    ca::issue(&folder.join("ca"), &subject, &own).unwrap();
+    ca::issue(&folder.join("ca"), &subject, &[], &own).unwrap();
     let pems = Pems::read(&own).for_link();
     let params = RingParams {
         ring: "bench".into(),

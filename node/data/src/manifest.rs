@@ -325,13 +325,9 @@ pub fn raise_levels(
     if manifest == stored {
         return Ok(());
     }
-    if manifest
-        .delta_level
-        .is_some_and(FormatLevel::writes_format_3)
-        && level.writes_format_3()
-    {
+    if manifest.delta_level.is_some_and(FormatLevel::writes_format) && level.writes_format() {
         manifest.format = FORMAT_DELTAS;
-    } else if manifest.rank_level.is_some_and(FormatLevel::refuses_old) {
+    } else if manifest.rank_level.is_some_and(FormatLevel::is_agreed) {
         manifest.format = manifest.format.max(FORMAT_RANKED);
     } else if level.writes_format() {
         manifest.format = manifest.format.max(FORMAT_UPGRADED);

@@ -342,15 +342,6 @@ impl Config {
         self.work().is_none() && self.proximity
     }
 
-    /// The features in this node's Hello, with those that only describe its settings.
-    pub(crate) fn all_features(&self) -> u64 {
-        let bit = |is_set: bool, bit: u64| if is_set { bit } else { 0 };
-        self.features()
-            | bit(self.has_proximity(), FEATURE_PROXIMITY)
-            | bit(self.reads != Reads::Local, FEATURE_CONFIRMED_READS)
-            | bit(self.reads == Reads::Leased, FEATURE_LEASED_READS)
-    }
-
     /// When the node founds a ring if it has no data.
     #[must_use]
     pub fn founding_rule(&self) -> FoundingRule {
@@ -371,16 +362,15 @@ impl Config {
 
     /// The features in this node's Hello.
     #[must_use]
-    pub const fn features(&self) -> u64 {
-        let majority = match self.minority {
-            Minority::Serve => 0,
-            Minority::Refuse => features::MAJORITY,
-        };
-        let routing = match self.routing {
-            Routing::Chord => 0,
-            Routing::Kademlia => features::KADEMLIA,
-        };
-        features::of_node(self.shards) | majority | routing | self.eviction.features()
+    pub fn features(&self) -> u64 {
+        let bit = |is_set: bool, bit: u64| if is_set { bit } else { 0 };
+        features::of_node(self.shards)
+            | bit(self.minority == Minority::Refuse, features::MAJORITY)
+            | bit(self.routing == Routing::Kademlia, features::KADEMLIA)
+            | bit(self.has_proximity(), features::PROXIMITY)
+            | bit(self.reads != Reads::Local, features::CONFIRMED_READS)
+            | bit(self.reads == Reads::Leased, features::LEASED_READS)
+            | self.eviction.features()
     }
 
     /// All defaults, for tests and tools that start a node from code. The paths of key and

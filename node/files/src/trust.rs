@@ -119,7 +119,7 @@ impl Identity {
             name: config.advertise.clone(),
             params: config.ring_params(),
             copies: config.copy_rules(),
-            features: config.all_features(),
+            features: config.features(),
         };
         let stamps = Stamps::of(config);
         let files = IdentityFiles::of_node(config);

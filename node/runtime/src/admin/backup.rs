@@ -212,7 +212,7 @@ async fn receive(headers: &HeaderMap, body: Body) -> Result<Bytes, Refusal> {
     let body = timeout(Duration::from_secs(60), to_bytes(body, BLOCK_BYTES_MAX))
         .await
         .map_err(late)?;
-    // Older versions of `chordite restore` test their role with a declared length of 0.
+    // A declared length of 0 is no such fault.
     if body.as_ref().is_ok_and(Bytes::is_empty) && !headers.contains_key(CONTENT_LENGTH) {
         return Err(bad(
             "the request has no body and no Content-Length: check for a line break in a header, such as the password",

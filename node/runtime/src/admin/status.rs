@@ -169,7 +169,7 @@ impl NodeStatus {
             proximity: config.has_proximity(),
             minority: config.minority.to_string(),
             reads: config.reads.word(),
- eviction: storage::store::Eviction::word_of(config.eviction.features()),
+ eviction: config.eviction.word(),
  ttl_default_s: config.ttl_default.as_secs(),
             format: reports.iter().map(|core| core.format).min().unwrap_or(2),
             format_advice: reports.iter().all(|core| core.awaits_upgrade).then_some(

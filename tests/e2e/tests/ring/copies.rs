@@ -42,7 +42,7 @@ fn repair_finds_a_value_that_only_a_copy_has() {
     let key = dht::key("fruit");
     let owner = ring.owner(&ring.all(), &key);
     let [owner, other] = [owner, 1 - owner].map(|index| &ring.nodes[index]);
-    let mut own = Own::new(Pems::read(&owner.dir), &ring.ring, &owner.p2p, Role::Node);
+    let own = Own::new(Pems::read(&owner.dir), &ring.ring, &owner.p2p, Role::Node);
     let address = other.p2p.as_str().parse().expect("an address");
     let mut link = Native::dial(address, &own, Some(&other.p2p)).expect("a link");
     let entry = Entry {

@@ -43,7 +43,9 @@ fn the_net_in_memory_has_the_settings_of_a_node() {
             choices(&net),
             choices(&runtime::builder(net.config.clone(), &node))
         );
-        assert_eq!(hello.features, node.features());
+        // These bits only describe a node in reports.
+        let described = proto::features::PROXIMITY | proto::features::CONFIRMED_READS;
+        assert_eq!(hello.features, node.features() & !described);
         assert_eq!(hello.copies, node.copy_rules());
         assert_eq!(plan.sync, node.data_dir.is_some().then_some(node.fsync));
         assert_eq!(net.config.request_deadline, node.request_deadline);
