@@ -277,10 +277,10 @@ fn put_logged() {
     rounds(|round| write(&mut shard, &mut disk, 2 + round));
 }
 
-/// Sends requests to the first core of a node for keys of the second. The count has both cores.
+/// Sends requests to the first shard of a node for keys of the second. The count has both shards.
 fn across_cores(request: impl Fn(Key) -> Request<&'static [u8]>) {
     let mut node = found(Plan::without_init(1, 2));
-    let keys = (0..).map(key).filter(|key| key.slot().core(2) == 1);
+    let keys = (0..).map(key).filter(|key| key.slot().shard(2) == 1);
     let keys: Vec<_> = keys.take(REQUESTS).collect();
     for turn in keys.chunks(TURN) {
         ask(&mut node, turn, put_request);
@@ -333,7 +333,7 @@ fn put_in_ring(is_local: bool, turn_len: usize) {
             assert_eq!(ask(&mut ring, turn, |key| Request::put(key, 0, &value)), 0);
         }
     });
-    for shard in ring.cores().map(Core::shard) {
+    for shard in ring.shards().map(Core::shard) {
         for key in &keys {
             let record = shard.read(shard.prepare(key), key, ring.now());
             assert!(record.is_some_and(|record| record.value == value));
@@ -362,7 +362,7 @@ fn found(mut plan: Plan) -> TestNet {
     plan.adjust = |Builder { config, .. }: &mut Builder| {
         config.virtual_nodes = 32;
         config.params.value_max = 8 << 20;
-        config.shard = SHARD;
+        config.store = SHARD;
         config.operations_max = OPERATIONS_MAX;
         config.operations_bytes_max = 64 << 20;
         if let Some(log) = &mut config.log {
@@ -372,12 +372,12 @@ fn found(mut plan: Plan) -> TestNet {
     plan.slots = Slot::all().collect();
     plan.disk = MemoryDisk::that_forgets();
     let ring = plan.found();
-    assert!(ring.cores().all(Core::has_format_5));
+    assert!(ring.shards().all(Core::has_format_5));
     ring
 }
 
-/// Gives the first core a request for each key in one turn, and checks their answers. Returns the
-/// number of answers that needed no other core and no disk.
+/// Gives the first shard a request for each key in one turn, and checks their answers. Returns the
+/// number of answers that needed no other shard and no disk.
 fn ask<'a>(ring: &mut TestNet, keys: &[Key], request: impl Fn(Key) -> Request<&'a [u8]>) -> usize {
     ring.on(FIRST, |core, now| {
         for (ticket, key) in (0..).zip(keys) {
@@ -397,7 +397,7 @@ fn take_successes(ring: &mut TestNet) -> usize {
 }
 
 fn frames_in(ring: &TestNet) -> u64 {
-    ring.cores().map(|core| core.counters().frames_in).sum()
+    ring.shards().map(|core| core.counters().frames_in).sum()
 }
 
 fn commands() -> Vec<u8> {

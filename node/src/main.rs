@@ -20,7 +20,7 @@ fn main() -> ExitCode {
     cli::run(revision::short!())
 }
 
-/// A panic on any thread ends the whole process: a node that lost one of its cores would still own
+/// A panic on any thread ends the whole process: a node that lost one of its shards would still own
 /// keys that it cannot serve.
 fn end_on_panic() {
     let report = std::panic::take_hook();

@@ -1,7 +1,7 @@
 //! The Chord ring (docs/design/ring.md): its members, the arcs that they own, and lookups.
 //!
-//! [`Ring`] holds the virtual nodes of one host, each a [`Chord`]. It runs on core 0 and publishes
-//! an immutable [`RoutingView`]. Every core has a [`Router`], which looks up owners with that view.
+//! [`Ring`] holds the virtual nodes of one host, each a [`Chord`]. It runs on shard 0 and publishes
+//! an immutable [`RoutingView`]. Every shard has a [`Router`], which looks up owners with that view.
 //! All three are state machines without I/O, clocks or threads. After each `handle_*(…, now)` or
 //! command such as `start`, call `poll_output()` until it returns `None`, then `poll_timeout()` for
 //! the monotonic time at which `handle_timeout` is due.

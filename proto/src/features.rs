@@ -28,39 +28,39 @@ pub const CONFIRMED_READS: u64 = 1 << 21;
 pub const LONG_VALUES: u64 = 1 << 22;
 /// The node has `reads = leased`. This is only for reports.
 pub const LEASED_READS: u64 = 1 << 25;
-/// The node moves a client's link to the core that the client names, and has room for a link to each core.
+/// The node moves a client's link to the shard that the client names, and has room for a link to each shard.
 pub(crate) const SHARD_LINKS: u64 = 1 << 29;
 /// The node tells its founding, and takes a second Hello.
 pub const FOUNDING_ID: u64 = 1 << 31;
 /// The node tells a client that its ring has never had data of format 1.
 pub const NO_FORMAT_1: u64 = 1 << 40;
 
-/// The bits of a node with so many cores, apart from those of its settings.
+/// The bits of a node with so many shards, apart from those of its settings.
 #[must_use]
-pub const fn of_node(cores: u8) -> u64 {
-    REQUIRED | FOUNDING_ID | (cores as u64) << CORES_SHIFT
+pub const fn of_node(shards: u8) -> u64 {
+    REQUIRED | FOUNDING_ID | (shards as u64) << SHARDS_SHIFT
 }
 
-/// The number of cores of a node with these features.
+/// The number of shards of a node with these features.
 #[must_use]
-pub const fn cores(features: u64) -> u8 {
-    (features >> CORES_SHIFT) as u8
+pub const fn shards(features: u64) -> u8 {
+    (features >> SHARDS_SHIFT) as u8
 }
 
-/// The number of a node's cores, if it invites a client to dial each of them.
+/// The number of a node's shards, if it invites a client to dial each of them.
 #[must_use]
 pub fn offered_shards(features: u64) -> Option<u8> {
-    Some(cores(features)).filter(|it| *it > 0 && features & SHARD_LINKS != 0)
+    Some(shards(features)).filter(|it| *it > 0 && features & SHARD_LINKS != 0)
 }
 
-/// The bits that name the core which dials, or the one that a client wants.
-pub(crate) const fn of_dialler(core: u8) -> u64 {
-    (core.wrapping_add(1) as u64) << DIALLER_SHIFT
+/// The bits that name the shard which dials, or the one that a client wants.
+pub(crate) const fn of_dialler(shard: u8) -> u64 {
+    (shard.wrapping_add(1) as u64) << DIALLER_SHIFT
 }
 
-/// The core that has dialled with these features, if they name it.
+/// The shard that has dialled with these features, if they name it.
 #[must_use]
-pub const fn dialling_core(features: u64) -> Option<u8> {
+pub const fn dialling_shard(features: u64) -> Option<u8> {
     ((features >> DIALLER_SHIFT) as u8).checked_sub(1)
 }
 
@@ -70,5 +70,5 @@ pub const fn evicts_all_keys(features: u64) -> bool {
     (features >> EVICTION_SHIFT) & 3 == 1
 }
 
-const CORES_SHIFT: u32 = 32;
+const SHARDS_SHIFT: u32 = 32;
 const DIALLER_SHIFT: u32 = 56;

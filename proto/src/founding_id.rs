@@ -39,7 +39,7 @@ pub struct HostFounding {
     has_met_unaware: bool,
 }
 
-/// [`HostFounding::meet`] for the links of all cores of a host.
+/// [`HostFounding::meet`] for the links of all shards of a host.
 pub type Meet = Arc<dyn Fn(Told) -> Result<Option<FoundingId>, OtherFounding> + Send + Sync>;
 
 impl HostFounding {

@@ -4,8 +4,8 @@
 //! who owns a position, and [`crate::chord::Router`] takes the last step there.
 //!
 //! A joining host finds its place in the ring by a forwarded lookup. It then looks up its own id by
-//! XOR distance, and refreshes the buckets that have room. A core learns the senders of its answers,
-//! and core 0 also those of `FindNode`.
+//! XOR distance, and refreshes the buckets that have room. A shard learns the senders of its answers,
+//! and shard 0 also those of `FindNode`.
 
 mod lookup;
 mod table;
@@ -67,7 +67,7 @@ pub struct Counts {
     pub requests: u64,
 }
 
-/// The buckets and lookups of one core. Drive it like a [`crate::chord::Router`].
+/// The buckets and lookups of one shard. Drive it like a [`crate::chord::Router`].
 #[derive(Clone, Debug)]
 pub struct Kademlia {
     config: KademliaConfig,
@@ -127,7 +127,7 @@ impl Kademlia {
     /// Lets full buckets replace their furthest contacts by nearer nodes.
     pub fn use_proximity(&mut self) {
         let own = self.ids.issue();
-        let ids = RequestIds::new(own.core(), own.tag(), own.instance() + 1);
+        let ids = RequestIds::new(own.shard(), own.tag(), own.instance() + 1);
         self.proximity = Some(Box::new(Proximity::new(ids, 1)));
     }
 

@@ -21,7 +21,7 @@ const OTHER_DATABASE: [u8; 7] = [0xf7, 0x1c, 0xa9, 0x5e, 0xd2, 0x83, 0xdb];
 const FLUSH_BYTES: [u8; 28] = *b"\0\0\0\0\0\0\0\0\0\0\0\0\0\0\xf7\x1c\xa9\x5e\xd2\x83\xdb\0flush\0";
 
 /// The slot of a database that lies in a single one. These slots are spread over the ring, and over
-/// the cores of a node.
+/// the shards of a node.
 #[must_use]
 pub const fn slot_of_database(database: u8) -> Option<Slot> {
     match database.checked_sub(DATABASES) {

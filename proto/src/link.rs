@@ -97,11 +97,11 @@ impl Link {
         Self::new(config, Connection::Server(tls), Side::Accepted)
     }
 
-    /// Names a core in the Hello: the one that dials, or the one that a client wants, modulo the number of cores.
+    /// Names a shard in the Hello: the one that dials, or the one that a client wants, modulo the number of shards.
     #[must_use]
-    pub fn with_core(self, core: u8) -> Self {
+    pub fn with_shard(self, shard: u8) -> Self {
         Self {
-            features: features::of_dialler(core),
+            features: features::of_dialler(shard),
             ..self
         }
     }
@@ -113,7 +113,7 @@ impl Link {
         Self { meet, ..self }
     }
 
-    /// Invites the client that has dialled to open a link to each core.
+    /// Invites the client that has dialled to open a link to each shard.
     #[must_use]
     pub fn with_shard_links(self) -> Self {
         Self {

@@ -32,7 +32,7 @@ use crate::peer::{NodeName, Peer, RingParams};
 /// repeats it in the answer.
 ///
 /// A node encodes in it which part of the node waits for the answer, so that it needs no table to
-/// deliver one: bits 56–63 are the core, 48–55 the part of the engine (`tag`), 32–47 the instance
+/// deliver one: bits 56–63 are the shard, 48–55 the part of the engine (`tag`), 32–47 the instance
 /// (virtual node), 0–31 the sequence number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct RequestId(pub u64);
@@ -40,14 +40,14 @@ pub struct RequestId(pub u64);
 impl RequestId {
     /// The id with these parts.
     #[must_use]
-    pub fn of(core: u8, tag: u8, instance: u16, sequence: u32) -> Self {
-        let high = u64::from(core) << 56 | u64::from(tag) << 48;
+    pub fn of(shard: u8, tag: u8, instance: u16, sequence: u32) -> Self {
+        let high = u64::from(shard) << 56 | u64::from(tag) << 48;
         Self(high | u64::from(instance) << 32 | u64::from(sequence))
     }
 
-    /// The core that sent the request.
+    /// The shard that sent the request.
     #[must_use]
-    pub const fn core(self) -> u8 {
+    pub const fn shard(self) -> u8 {
         self.0.to_be_bytes()[0]
     }
 
@@ -78,11 +78,11 @@ pub struct RequestIds {
 }
 
 impl RequestIds {
-    /// Issues ids for instance `instance` of the engine's part `tag` on core `core`.
+    /// Issues ids for instance `instance` of the engine's part `tag` on shard `shard`.
     #[must_use]
-    pub fn new(core: u8, tag: u8, instance: u16) -> Self {
+    pub fn new(shard: u8, tag: u8, instance: u16) -> Self {
         Self {
-            prefix: RequestId::of(core, tag, instance, 0).0,
+            prefix: RequestId::of(shard, tag, instance, 0).0,
             sequence: 0,
         }
     }
@@ -96,10 +96,10 @@ impl RequestIds {
         self
     }
 
-    /// The core that these ids belong to.
+    /// The shard that these ids belong to.
     #[must_use]
-    pub const fn core(&self) -> u8 {
-        RequestId(self.prefix).core()
+    pub const fn shard(&self) -> u8 {
+        RequestId(self.prefix).shard()
     }
 
     /// The next id.
@@ -109,13 +109,13 @@ impl RequestIds {
     }
 }
 
-/// The address for the answer to a received request: core, link and request id. Only the shell,
+/// The address for the answer to a received request: shard, link and request id. Only the shell,
 /// which owns the sockets, interprets `link`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ReplyTo {
-    /// The core that holds the link.
-    pub core: u8,
-    /// The shell's number for the link on that core.
+    /// The shard that holds the link.
+    pub shard: u8,
+    /// The shell's number for the link on that shard.
     pub link: u64,
     /// The id that the requester chose.
     pub request: RequestId,
@@ -152,9 +152,9 @@ pub enum Message<'a> {
     FindNode(Id),
     /// Answer to `FindNode`, the closest first.
     Nodes(Vec<Peer>),
-    /// A broker's message for the subscribers on the core that the request id names as its instance. It gets no answer.
+    /// A broker's message for the subscribers on the shard that the request id names as its instance. It gets no answer.
     Push(&'a [u8]),
-    /// A holder is short of memory. The instance in the request id is a slot of the core that has to evict. It gets no answer.
+    /// A holder is short of memory. The instance in the request id is a slot of the shard that has to evict. It gets no answer.
     Evict(stream::Evict),
     /// Node to node: predecessor and successor list of a virtual node. Answered by `Neighbours`, or
     /// by `Answer` with a failure if the node has no such member in the ring.
@@ -204,8 +204,8 @@ pub enum Message<'a> {
     /// Node to node: the sender is about to leave the ring. It serves nothing any more, but still
     /// hands over its records. Answered by `Done`.
     Leaving,
-    /// Node to node: the state and the load of a core, for operators. The instance in the request
-    /// id is the core. Answered by `Summary`.
+    /// Node to node: the state and the load of a shard, for operators. The instance in the request
+    /// id is the shard. Answered by `Summary`.
     GetSummary,
     /// Answer to `GetSummary`.
     Summary(Box<Summary>),
@@ -219,10 +219,10 @@ pub enum Message<'a> {
     GetClock,
     /// Answer to `GetClock`.
     Clock(health::ClockReading),
-    /// Node to node: the slots in doubt of the core that is the instance in the request id.
+    /// Node to node: the slots in doubt of the shard that is the instance in the request id.
     /// Answered by `Doubt`.
     GetDoubt,
-    /// Like `GetDoubt`, but the core also stops waiting for the missing hosts.
+    /// Like `GetDoubt`, but the shard also stops waiting for the missing hosts.
     AcceptLoss,
     /// Answer to `GetDoubt` and `AcceptLoss`.
     Doubt(health::Doubt),

@@ -26,7 +26,7 @@ use crate::id::Id;
 use crate::limits::{NODE_NAME_BYTES_MAX, RING_NAME_BYTES_MAX, VIRTUAL_NODES_MAX};
 
 /// The `host:port` a node advertises: an IPv4 address, a bracketed IPv6 address or a DNS name with
-/// a port from 1 to 65535. Reference-counted, because routing views carry it to every core.
+/// a port from 1 to 65535. Reference-counted, because routing views carry it to every shard.
 #[derive(Clone)]
 pub struct NodeName(Arc<Name>);
 

@@ -223,11 +223,11 @@ pub enum Shortcut {
     ReadTakesLaterValue,
     /// A connection goes on as soon as the time limit of its lost write has passed on the gateway's clock.
     NoWaitForSlowClock,
-    /// A read visits a core that has not handled the visitor's earlier mail.
+    /// A read visits a shard that has not handled the visitor's earlier mail.
     VisitOvertakesMail,
-    /// A visit goes by the time of the visited core's last input.
+    /// A visit goes by the time of the visited shard's last input.
     VisitByOldClock,
-    /// A read visits a core that has not noticed its pause.
+    /// A read visits a shard that has not noticed its pause.
     VisitSkipsPause,
     /// The fast path of a query looks for pending writes only of its first key.
     QueryChecksFirstKey,

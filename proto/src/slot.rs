@@ -53,19 +53,19 @@ impl Slot {
         Id::from_high(u64::from(self.0) << (u64::BITS - SLOT_BITS))
     }
 
-    /// The core that holds the slot on a node with `cores` cores. Neighbouring slots are on
-    /// different cores, so that the slots of a node are spread over all its cores.
+    /// The shard that holds the slot on a node with `shards` shards. Neighbouring slots are on
+    /// different shards, so that the slots of a node are spread over all its shards.
     #[inline]
     #[must_use]
-    pub fn core(self, cores: u8) -> u8 {
-        let cores = u16::from(cores.max(1));
+    pub fn shard(self, shards: u8) -> u8 {
+        let shards = u16::from(shards.max(1));
         // A division is slow, and most nodes do not need it.
-        let core = if cores.is_power_of_two() {
-            self.0 & (cores - 1)
+        let shard = if shards.is_power_of_two() {
+            self.0 & (shards - 1)
         } else {
-            self.0 % cores
+            self.0 % shards
         };
-        u8::try_from(core).unwrap_or(0)
+        u8::try_from(shard).unwrap_or(0)
     }
 }
 
@@ -216,15 +216,15 @@ mod tests {
     }
 
     #[test]
-    fn every_number_of_cores_shares_the_slots_evenly_and_parts_neighbours() {
-        for cores in 1..=255 {
-            let core = |number| usize::from(Slot::new(number).core(cores));
-            let mut counts = vec![0; usize::from(cores)];
-            (0..SLOTS).for_each(|number| counts[core(number)] += 1);
+    fn every_number_of_shards_shares_the_slots_evenly_and_parts_neighbours() {
+        for shards in 1..=255 {
+            let shard = |number| usize::from(Slot::new(number).shard(shards));
+            let mut counts = vec![0; usize::from(shards)];
+            (0..SLOTS).for_each(|number| counts[shard(number)] += 1);
             let (least, most) = (counts.iter().min(), counts.iter().max());
             assert!(most.unwrap() - least.unwrap() <= 1, "{counts:?}");
-            let are_parted = (1..SLOTS).all(|number| core(number) != core(number - 1));
-            assert!(are_parted || cores == 1, "{cores} cores");
+            let are_parted = (1..SLOTS).all(|number| shard(number) != shard(number - 1));
+            assert!(are_parted || shards == 1, "{shards} shards");
         }
     }
 }

@@ -126,7 +126,7 @@ pub(crate) struct Neighbours<'a> {
 
 #[derive(Archive, Serialize)]
 pub(crate) struct Summary<'a> {
-    pub(crate) cores: u8,
+    pub(crate) shards: u8,
     pub(crate) refuses_writes: u8,
     pub(crate) slots_served: u64,
     pub(crate) slots_unserved: u64,
@@ -267,7 +267,7 @@ pub(crate) struct Clock {
 
 #[derive(Archive, Serialize)]
 pub(crate) struct Doubt<'a> {
-    pub(crate) cores: u8,
+    pub(crate) shards: u8,
     pub(crate) clock: u8,
     pub(crate) slots: u64,
     pub(crate) without_room: u64,
@@ -410,7 +410,7 @@ pub(crate) struct Push<'a> {
 #[derive(Archive, Serialize)]
 pub(crate) struct Evict {
     pub(crate) bytes: u32,
-    pub(crate) cores: u8,
+    pub(crate) shards: u8,
     pub(crate) is_urgent: bool,
 }
 

@@ -67,7 +67,7 @@ impl Channel {
         silence: Silence,
     ) -> Result<Self, ConnectionError> {
         let start = Instant::now();
-        let link = Link::dial(&identity.0, Some(node))?.with_core(shard);
+        let link = Link::dial(&identity.0, Some(node))?.with_shard(shard);
         let connection = Connection::dial(link, node).await?;
         let (calls, queue) = mpsc::unbounded_channel();
         let channel = Self {

@@ -58,7 +58,7 @@ impl Shards {
         room: &Arc<Semaphore>,
         deadline: Instant,
     ) -> Arc<Channel> {
-        let shard = slot.map_or(self.first_shard, |it| it.core(self.count));
+        let shard = slot.map_or(self.first_shard, |it| it.shard(self.count));
         if shard == self.first_shard {
             return Arc::clone(&self.first);
         }

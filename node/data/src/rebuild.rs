@@ -237,7 +237,7 @@ fn check_shards(
         survey
             .shards
             .iter()
-            .all(|(slot, shard)| u16::from(slot.core(count)) == *shard)
+            .all(|(slot, shard)| u16::from(slot.shard(count)) == *shard)
     };
     let count = generation.shard_count();
     let has_more = survey.shards.len() >= TELLING_SLOTS && (count..=u8::MAX).skip(1).any(fits);

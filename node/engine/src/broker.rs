@@ -1,11 +1,11 @@
-//! The broker of messages. It keeps the subscriptions of all cores as leases, and sends each message
-//! once to each core that wants it.
+//! The broker of messages. It keeps the subscriptions of all shards as leases, and sends each message
+//! once to each shard that wants it.
 //!
 //! The server of [`HUB`] is the broker of all channels and patterns, so the messages of a publisher
 //! keep their order across channels. The broker of a key's changes is the server of that key.
 //!
 //! ```text
-//! lease    host, core, old token, new token, then topic and number of subscribers in turn, report
+//! lease    host, shard, old token, new token, then topic and number of subscribers in turn, report
 //!                                                                      → 1 and the count of pushes, or 0
 //! publish  topic, text                                                 → number of subscribers
 //! count    a host or none, topics                                      → subscribers of each
@@ -147,7 +147,7 @@ impl Broker {
         !self.leases.is_empty() || self.succession.has_handover() || !self.pushes.is_empty()
     }
 
-    /// Notes the term in which this core serves the hub now. If one has ended, its leases go to the
+    /// Notes the term in which this shard serves the hub now. If one has ended, its leases go to the
     /// hosts that are likely to serve next.
     pub(crate) fn handle_tenure(
         &mut self,
@@ -163,7 +163,7 @@ impl Broker {
         let parts = self.succession.change_term(tenure, leases, now);
         if !parts.is_empty() {
             for host in successors() {
-                // The first core of every host has the hub's slot.
+                // The first shard of every host has the hub's slot.
                 self.pushes
                     .extend(parts.iter().map(|it| (host.clone(), 0, it.clone())));
             }
@@ -227,11 +227,11 @@ impl Broker {
                 .iter()
                 .for_each(|it| self.tell_watchers(it, now));
         }
-        for ((host, core), lease) in self.leases.get_mut(key).into_iter().flatten() {
+        for ((host, shard), lease) in self.leases.get_mut(key).into_iter().flatten() {
             let topic = Topic::of_key(key);
             if lease.topics.0.contains_key(&topic) {
                 let push = lease.push(topic.as_bytes(), &[], false);
-                self.pushes.push_back((host.clone(), *core, push));
+                self.pushes.push_back((host.clone(), *shard, push));
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The settings of a core.
+//! The settings of a shard.
 
 use std::time::Duration;
 
@@ -9,25 +9,25 @@ use replication::ReplicaConfig;
 use storage::shard::ShardConfig;
 use storage::wal::settings::LogConfig;
 
-/// The settings of a core.
+/// The settings of a shard.
 #[derive(Clone, Debug)]
 pub struct CoreConfig {
-    /// This core's number, from 0.
-    pub core: u8,
-    /// The number of cores of the node. Each core has one shard.
-    pub cores: u8,
+    /// This shard's number, from 0.
+    pub shard: u8,
+    /// The number of shards of the node. Each shard has one shard.
+    pub shards: u8,
     /// The parameters that all members of the ring share.
     pub params: RingParams,
     /// The name this node advertises.
     pub name: NodeName,
     /// The number of virtual nodes of this node.
     pub virtual_nodes: u16,
-    /// The timing of the ring and the nodes to join through. Only core 0 uses them.
+    /// The timing of the ring and the nodes to join through. Only shard 0 uses them.
     pub chord: ChordConfig,
     /// The settings of lookups.
     pub router: RouterConfig,
-    /// The settings of this core's shard.
-    pub shard: ShardConfig,
+    /// The settings of this shard's shard.
+    pub store: ShardConfig,
     /// The settings of the copies on other hosts.
     pub copies: ReplicaConfig,
     /// The slots that have keys, in ascending order: all of them in a node. A simulation leaves out
@@ -35,7 +35,7 @@ pub struct CoreConfig {
     pub slots: Vec<Slot>,
     /// The settings of the shard's log. Without a log, records last as long as the process.
     pub log: Option<LogConfig>,
-    /// The longest time to wait for an answer, and for this core's disk.
+    /// The longest time to wait for an answer, and for this shard's disk.
     pub request_deadline: Duration,
     /// The most requests that may wait for other nodes, and the most that may wait for the disk.
     /// More are refused as overloaded.
@@ -46,9 +46,9 @@ pub struct CoreConfig {
     pub seed: u64,
 }
 
-/// The settings that may change while a core runs.
+/// The settings that may change while a shard runs.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct CoreRenewal {
+pub struct ShardRenewal {
     /// The most bytes of memory that the shard's records may take.
     pub memory_max: u64,
     /// See [`CoreConfig::request_deadline`].

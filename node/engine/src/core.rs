@@ -1,4 +1,4 @@
-//! One core of a node. It passes each input to the state machine that it concerns (peers, ring,
+//! One shard of a node. It passes each input to the state machine that it concerns (peers, ring,
 //! router, gateway, owner, formats, scans or operators), and passes their outputs to each other and to
 //! the outbox. Each request on a key passes through `admission`.
 //!
@@ -72,12 +72,12 @@ use crate::cluster::formats::{Capabilities, Formats};
 use crate::cluster::peers::Peers;
 use crate::cluster::peers::tunnels::Tunnels;
 use crate::cluster::roster::Roster;
-pub use crate::config::{CoreConfig, CoreRenewal};
+pub use crate::config::{CoreConfig, ShardRenewal};
 use crate::ids::{TAG_CRAWL, TAG_HEALTH, TAG_RING, TAG_ROUTER, TAG_SCAN};
 use crate::outbox::Outbox;
 pub use crate::outbox::{effect, mail};
 
-/// One core of a node. The module's documentation has the drain rule.
+/// One shard of a node. The module's documentation has the drain rule.
 pub struct Core {
     config: CoreConfig,
     decoder: Decoder,
@@ -107,11 +107,11 @@ pub struct Core {
     pub slots_lost_at: Duration,
     /// The own slots of the last view in which each own member knew its arc, and whether that is the present view.
     own_slots: (SlotSet, bool),
-    /// Requests that other cores have not answered yet: those of clients, and all.
+    /// Requests that other shards have not answered yet: those of clients, and all.
     handed_over: (usize, usize),
-    /// For each core, the number of its last parcel that this one has handled.
+    /// For each shard, the number of its last parcel that this one has handled.
     parcels_handled: Vec<u64>,
-    /// The buffer for the outcomes of the queries in this core's visits.
+    /// The buffer for the outcomes of the queries in this shard's visits.
     visit_outcomes: Vec<u8>,
     counters: Counters,
     now: Now,
@@ -128,12 +128,12 @@ impl Core {
         self.owner.note_full_disk();
     }
 
-    /// Lets a new core share `repair_rate` with the other cores of its node.
+    /// Lets a new shard share `repair_rate` with the other shards of its node.
     pub fn share_rate(&mut self, booker: replication::Booker) {
         self.owner.replica.share_rate(booker);
     }
 
-    /// Lets a new core borrow memory from the other cores of its node.
+    /// Lets a new shard borrow memory from the other shards of its node.
     pub fn join_pool(&mut self, lender: Lender) {
         self.owner.join_pool(Some(lender));
     }
@@ -147,20 +147,20 @@ impl Core {
         }
     }
 
-    /// Makes a core that has not started yet. Only core 0 has the ring.
+    /// Makes a shard that has not started yet. Only shard 0 has the ring.
     #[must_use]
     pub fn new(config: CoreConfig) -> Self {
         assert!(
             config.operations_max <= OPERATIONS_MAX,
             "request ids tell at most 2^16 operations apart"
         );
-        let (core, name, seed) = (config.core, &config.name, config.seed);
+        let (shard, name, seed) = (config.shard, &config.name, config.seed);
         let make_ring = || {
             let mut ring = Ring::new(
                 &config.chord,
                 name,
                 config.virtual_nodes,
-                core,
+                shard,
                 TAG_RING,
                 seed,
             );
@@ -169,12 +169,12 @@ impl Core {
         };
         // Late answers may come to the lookups of an earlier run: use other numbers than that run.
         let first = (seed >> 32) as u32;
-        let router_ids = RequestIds::new(core, TAG_ROUTER, 0).starting_after(first);
+        let router_ids = RequestIds::new(shard, TAG_ROUTER, 0).starting_after(first);
         let owner = OwnerConfig {
-            core,
-            cores: config.cores,
+            shard,
+            shards: config.shards,
             id_high: Peer::derive(&config.params, name, 0).map_or(0, |peer| peer.id().high()),
-            shard: config.shard,
+            store: config.store,
             value_max: config.params.value_max,
             log: config.log,
             request_deadline: config.request_deadline,
@@ -182,7 +182,7 @@ impl Core {
             waits_bytes_max: config.operations_bytes_max,
         };
         let slots = config.slots.iter().copied();
-        let slots = slots.filter(|slot| slot.core(config.cores) == core);
+        let slots = slots.filter(|slot| slot.shard(config.shards) == shard);
         let replica = Replica::new(config.copies, &config.params, name, slots.collect());
         let mut owner = Owner::new(owner, replica);
         owner.members = config.virtual_nodes.into();
@@ -190,30 +190,30 @@ impl Core {
         let formats = Formats::new();
         Self {
             decoder: Decoder::new(config.params.clone()),
-            ring: (core == 0).then(make_ring).map(Lazy::new),
+            ring: (shard == 0).then(make_ring).map(Lazy::new),
             peers: Peers::new(name.clone(), config.copies.reach_timeout),
             tunnels: Tunnels::default(),
             probations: BTreeMap::new(),
-            router: Router::new(config.router.clone(), router_ids, seed ^ u64::from(core)),
+            router: Router::new(config.router.clone(), router_ids, seed ^ u64::from(shard)),
             gateway: Gateway::new(&config, formats.capabilities()),
             owner: Lazy::new(owner),
-            operators: Operators::new(RequestIds::new(core, TAG_CRAWL, 0)),
-            inquiries: Inquiries::new(RequestIds::new(core, TAG_HEALTH, 0)),
+            operators: Operators::new(RequestIds::new(shard, TAG_CRAWL, 0)),
+            inquiries: Inquiries::new(RequestIds::new(shard, TAG_HEALTH, 0)),
             seconding: seconding::Wait::default(),
-            clock: RingClock::new(core == 0),
+            clock: RingClock::new(shard == 0),
             hold: Hold::default(),
             capabilities: formats.capabilities(),
             formats,
             roster: None,
-            scans: Scans::new(RequestIds::new(core, TAG_SCAN, 0)),
+            scans: Scans::new(RequestIds::new(shard, TAG_SCAN, 0)),
             pager: Pager::default(),
-            outbox: Outbox::new(core),
+            outbox: Outbox::new(shard),
             view: SharedView::default(),
             ring_changed_at: Duration::ZERO,
             slots_lost_at: Duration::ZERO,
             own_slots: Default::default(),
             handed_over: (0, 0),
-            parcels_handled: vec![0; config.cores.into()],
+            parcels_handled: vec![0; config.shards.into()],
             visit_outcomes: Vec::new(),
             counters: Counters::default(),
             now: Now::default(),
@@ -221,7 +221,7 @@ impl Core {
         }
     }
 
-    /// Begins to read the log, if there is one. `files` are the files in the folder of this core's
+    /// Begins to read the log, if there is one. `files` are the files in the folder of this shard's
     /// shard. Call [`Core::start`] once [`Core::is_recovered`] is true.
     pub fn recover(&mut self, files: &[FoundFile], encryption: Option<Encryption>, now: Now) {
         self.now = now;
@@ -236,9 +236,9 @@ impl Core {
         self.owner.is_recovered()
     }
 
-    /// Starts or joins the ring; only core 0 has anything to do.
+    /// Starts or joins the ring; only shard 0 has anything to do.
     pub fn start(&mut self, now: Now) {
-        assert!(self.is_recovered(), "a core first reads its log");
+        assert!(self.is_recovered(), "a shard first reads its log");
         self.now = now;
         if let Some(ring) = &mut self.ring {
             ring.remember_hosts(&self.owner.group_hosts(), now);
@@ -246,7 +246,7 @@ impl Core {
         }
     }
 
-    /// Gives core 0 a roster, with the hosts that an earlier process has stored. Without any, it
+    /// Gives shard 0 a roster, with the hosts that an earlier process has stored. Without any, it
     /// takes those in the memberships. Call this between the recovery and [`Core::start`].
     pub fn restore_roster(&mut self, stored: Option<Remembered>, now: Now) {
         let Some(ring) = &mut self.ring else { return };
@@ -276,7 +276,7 @@ impl Core {
         self.owner.group_hosts()
     }
 
-    /// The roster, if this core has one.
+    /// The roster, if this shard has one.
     #[must_use]
     pub fn roster(&self) -> Option<&Roster> {
         self.roster.as_deref()
@@ -288,7 +288,7 @@ impl Core {
     }
 
     /// Notes that a host is gone for good, so that other hosts get its copies without `repair_delay`.
-    /// Only core 0 has the roster, and it tells the other cores.
+    /// Only shard 0 has the roster, and it tells the other shards.
     pub fn forget(&mut self, host: &NodeName, now: Now) {
         self.now = now;
         if let Some(roster) = &mut self.roster {
@@ -296,7 +296,7 @@ impl Core {
         }
     }
 
-    /// All slots of all cores are known and have their copies, so missing hosts may be replaced.
+    /// All slots of all shards are known and have their copies, so missing hosts may be replaced.
     pub fn handle_in_sync(&mut self, now: Now) {
         let (copies, delay) = (
             self.replica().replication(),
@@ -308,7 +308,7 @@ impl Core {
     }
 
     /// Applies new settings. Requests in progress keep their deadlines.
-    pub fn renew(&mut self, renewal: &CoreRenewal) {
+    pub fn renew(&mut self, renewal: &ShardRenewal) {
         self.config.request_deadline = renewal.request_deadline;
         self.gateway.request_deadline = renewal.request_deadline;
         self.owner
@@ -318,7 +318,7 @@ impl Core {
         }
     }
 
-    /// Handles an operator's request. Only core 0 knows the ring.
+    /// Handles an operator's request. Only shard 0 knows the ring.
     pub fn handle_admin(&mut self, ticket: Ticket, request: AdminRequest, now: Now) {
         self.now = now;
         let (ring, router) = (self.ring.as_deref_mut(), &mut self.router);
@@ -327,7 +327,7 @@ impl Core {
     }
 
     /// Lists the members of the ring without their pointers, and answers in `Effect::Admin`. This costs
-    /// each host about two answers. Only core 0 knows the ring.
+    /// each host about two answers. Only shard 0 knows the ring.
     pub fn handle_census(&mut self, ticket: Ticket, now: Now) {
         self.now = now;
         // A host with few virtual nodes may be in none of the lists that the census gets to see.
@@ -357,7 +357,7 @@ impl Core {
             .handle_request(ticket, request, slots, self.config.request_deadline, now);
     }
 
-    /// A part of a long frame has arrived from a peer, on a link that this core `has_dialled` or not.
+    /// A part of a long frame has arrived from a peer, on a link that this shard `has_dialled` or not.
     #[cold]
     pub fn handle_chunk(&mut self, name: &NodeName, has_dialled: bool, now: Now) {
         self.now = now;
@@ -402,7 +402,7 @@ impl Core {
         &self.peers
     }
 
-    /// The bytes of messages on each of this core's links that has more than
+    /// The bytes of messages on each of this shard's links that has more than
     /// [`crate::broker::BACKLOG_BYTES_MAX`] left to send. They count until the next call.
     pub fn handle_congestion(&mut self, peers: BTreeMap<NodeName, usize>) {
         self.owner.broker.congested = peers;
@@ -417,7 +417,7 @@ impl Core {
         }
     }
 
-    /// This core did not run for longer than [`ReplicaConfig::pause_max`], for example because the
+    /// This shard did not run for longer than [`ReplicaConfig::pause_max`], for example because the
     /// machine was suspended. Other hosts may serve its keys by now. Call this before any other
     /// input.
     pub fn handle_pause(&mut self, now: Now) {
@@ -432,7 +432,7 @@ impl Core {
         self.owner.handle_disk(done, now);
     }
 
-    /// Gives an idle disk a small write, because that of another core is late.
+    /// Gives an idle disk a small write, because that of another shard is late.
     pub fn probe_disk(&mut self, now: Now) {
         self.now = now;
         self.owner.probe_disk(now);
@@ -563,7 +563,7 @@ impl Core {
 }
 
 impl Core {
-    /// Refuses new requests of native clients; the core's own servers refuse theirs themselves.
+    /// Refuses new requests of native clients; the shard's own servers refuse theirs themselves.
     /// Requests in progress go on.
     pub fn refuse_clients(&mut self) {
         self.gateway.refuses_clients = true;
@@ -602,13 +602,13 @@ impl Core {
         }
     }
 
-    /// Whether this core answers for a slot, and cannot tell whether it has all records.
+    /// Whether this shard answers for a slot, and cannot tell whether it has all records.
     #[must_use]
     pub fn is_in_doubt(&self, slot: Slot) -> bool {
         self.replica().is_in_doubt(|| slot)
     }
 
-    /// The next records that this core drops because the host was off for longer than
+    /// The next records that this shard drops because the host was off for longer than
     /// `tombstone_age`, or because its copy has diverged. The shell saves them before it carries out the next `Effect::Disk`.
     pub fn poll_set_aside(&mut self) -> Option<Vec<Copied>> {
         self.owner.without_effects().poll_set_aside()
@@ -639,7 +639,7 @@ impl Core {
         self.owner.clock_skew_ms(self.now).max(own_ms)
     }
 
-    /// The values of a slot in one database, if this core serves it. Copies do not count.
+    /// The values of a slot in one database, if this shard serves it. Copies do not count.
     #[must_use]
     pub fn tally_in(&self, database: u8, slot: Slot) -> Option<Tally> {
         self.owner
@@ -647,7 +647,7 @@ impl Core {
             .then(|| self.shard().store().tally_in(database, slot))
     }
 
-    /// The copies of this core's records on other hosts.
+    /// The copies of this shard's records on other hosts.
     #[must_use]
     pub fn replica(&self) -> &Replica {
         self.owner.replica()
@@ -660,13 +660,13 @@ impl Core {
         self.owner.close_log();
     }
 
-    /// Whether the disk has no more work for this core.
+    /// Whether the disk has no more work for this shard.
     #[must_use]
     pub fn is_log_at_rest(&self) -> bool {
         self.shard().is_log_at_rest()
     }
 
-    /// The counts since this core started.
+    /// The counts since this shard started.
     #[must_use]
     pub fn counters(&self) -> Counters {
         let machines = self.gateway.counters.plus(&self.owner.counters);
@@ -676,13 +676,13 @@ impl Core {
         }
     }
 
-    /// Whether this core serves a key now.
+    /// Whether this shard serves a key now.
     #[must_use]
     pub fn serves(&self, key: &Key) -> bool {
         self.owner.serves(|| key.slot())
     }
 
-    /// The counts of leased and confirmed reads since this core started.
+    /// The counts of leased and confirmed reads since this shard started.
     pub fn read_counts(&self) -> ReadCounts {
         self.owner.read_counts
     }
@@ -704,7 +704,7 @@ impl Core {
         self.owner.index_bytes()
     }
 
-    /// Whether the core may take another request that holds `bytes` of a value.
+    /// Whether the shard may take another request that holds `bytes` of a value.
     #[must_use]
     pub fn has_room(&self, bytes: usize) -> bool {
         self.has_room_for(1, bytes)
@@ -719,7 +719,7 @@ impl Core {
             && self.handed_over.1 + requests <= self.config.operations_max
     }
 
-    /// Whether each read waits for a majority, so that no core answers one at once. That is not so
+    /// Whether each read waits for a majority, so that no shard answers one at once. That is not so
     /// with leases.
     #[inline]
     #[must_use]
@@ -739,10 +739,10 @@ impl Core {
         self.gateway.operations_len().1 + self.owner.waits_len().1 + self.handed_over.1
     }
 
-    /// The number of other nodes' members in the routing view; 0 on all cores but core 0.
+    /// The number of other nodes' members in the routing view; 0 on all shards but shard 0.
     #[must_use]
     pub fn members_known(&self) -> usize {
-        if self.config.core == 0 {
+        if self.config.shard == 0 {
             self.view.hops.len()
         } else {
             0
@@ -757,7 +757,7 @@ impl Core {
             && self.ring().is_none_or(Ring::is_complete)
     }
 
-    /// The ring, which only core 0 has.
+    /// The ring, which only shard 0 has.
     #[must_use]
     pub fn ring(&self) -> Option<&Ring> {
         self.ring.as_deref()

@@ -1,4 +1,4 @@
-//! The counts of a core. Each of the core's state machines has counts of its own, and a report adds
+//! The counts of a shard. Each of the shard's state machines has counts of its own, and a report adds
 //! them up. Counts are never reset.
 
 use std::time::Duration;
@@ -11,14 +11,14 @@ use replication::Output;
 use super::latency::Latencies;
 use super::request::Terms;
 
-/// Counts since the core started.
+/// Counts since the shard started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Counters {
     /// Clients' requests that were sent to another node.
     pub gateway_requests: u64,
     /// Requests that other nodes' gateways sent to this node.
     pub owner_requests: u64,
-    /// Requests handed to another core of this node.
+    /// Requests handed to another shard of this node.
     pub mailbox_hops: u64,
     /// Reads.
     pub gets: u64,

@@ -65,10 +65,10 @@ use crate::ids::{Seeker, TAG_OPERATION};
 use crate::outbox::Outbox;
 use crate::owner::Owner;
 
-/// The requests of one core to other nodes.
+/// The requests of one shard to other nodes.
 pub(super) struct Gateway {
-    core: u8,
-    cores: u8,
+    shard: u8,
+    shards: u8,
     name: NodeName,
     params: RingParams,
     /// The deadline of the operations that begin from now on.
@@ -103,7 +103,7 @@ pub(super) struct Gateway {
     pub(super) counters: Counters,
 }
 
-/// The parts of a core that the gateway works with, and the time of the input.
+/// The parts of a shard that the gateway works with, and the time of the input.
 pub(super) struct Context<'a> {
     pub(super) router: &'a mut Router,
     pub(super) outbox: &'a mut Outbox,
@@ -125,16 +125,16 @@ impl Gateway {
     pub(super) fn new(config: &CoreConfig, capabilities: Capabilities) -> Self {
         Self {
             name: config.name.clone(),
-            core: config.core,
-            cores: config.cores,
+            shard: config.shard,
+            shards: config.shards,
             params: config.params.clone(),
             request_deadline: config.request_deadline,
             operations_max: config.operations_max,
             bytes_max: config.operations_bytes_max,
-            operations: Operations::new(config.core),
+            operations: Operations::new(config.shard),
             request_batches: RequestBatches::default(),
             capabilities,
-            order: Order::new(config.shard.seed),
+            order: Order::new(config.store.seed),
             stragglers: Stragglers::default(),
             fences: Fences::new(),
             majority: Majority::default(),
@@ -148,7 +148,7 @@ impl Gateway {
             clocks: Clocks::default(),
             refuses_clients: false,
             sends_once: false,
-            writes: config.seed.rotate_left(17) ^ u64::from(config.core),
+            writes: config.seed.rotate_left(17) ^ u64::from(config.shard),
             counters: Counters::default(),
         }
     }

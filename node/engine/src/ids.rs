@@ -1,4 +1,4 @@
-//! The numbers by which a core finds the receiver of an answer: the tags in request ids, the numbers
+//! The numbers by which a shard finds the receiver of an answer: the tags in request ids, the numbers
 //! of links, and the tickets of lookups.
 
 use std::ops::RangeInclusive;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use proto::message::RequestId;
 
-/// The ring on core 0. The instance is the virtual node.
+/// The ring on shard 0. The instance is the virtual node.
 pub(crate) const TAG_RING: u8 = 1;
 pub(crate) const TAG_ROUTER: u8 = 2;
 /// An operation of the gateway that travels alone.
@@ -23,7 +23,7 @@ pub(crate) const TAG_ROSTER: u8 = 9;
 pub(crate) const TAG_COPIES: u8 = 10;
 /// The failure detector. The sequence number is that of a tunnel, or the time of a ping.
 pub(crate) const TAG_PEERS: u8 = 11;
-/// A tunnel that this core carries as a witness.
+/// A tunnel that this shard carries as a witness.
 pub(crate) const TAG_CARRIED: u8 = 12;
 /// A member of a request batch that has no operation. The instance is its index, and the sequence number is
 /// the number of the request batch.
@@ -37,8 +37,8 @@ pub(crate) const PASSED_TAGS: RangeInclusive<u8> = 16..=19;
 pub(crate) const DIRECT: u8 = 32;
 
 /// The id of a ping that the failure detector sends now.
-pub(crate) fn of_ping(core: u8, now: Duration) -> RequestId {
-    RequestId::of(core, TAG_PEERS, 0, now.as_millis() as u32)
+pub(crate) fn of_ping(shard: u8, now: Duration) -> RequestId {
+    RequestId::of(shard, TAG_PEERS, 0, now.as_millis() as u32)
 }
 
 /// The time since such a ping was sent.
@@ -53,7 +53,7 @@ pub(crate) fn plain(id: RequestId) -> RequestId {
 }
 
 pub(crate) fn with_tag(id: RequestId, tag: u8) -> RequestId {
-    RequestId::of(id.core(), tag, id.instance(), id.sequence())
+    RequestId::of(id.shard(), tag, id.instance(), id.sequence())
 }
 
 #[inline]
@@ -72,7 +72,7 @@ pub(crate) fn is_of_gateway(id: RequestId) -> bool {
 pub(crate) enum Origin {
     /// A link that the shell has accepted.
     Link(u64),
-    /// A tunnel that ends at this core.
+    /// A tunnel that ends at this shard.
     Tunnel(u32),
     /// The gateway of this node, which asks a shard for the outcome of a write.
     Gateway,

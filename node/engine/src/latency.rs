@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use proto::message::LATENCY_BOUNDS_US as BOUNDS_US;
 
-/// The latencies that a core measures.
+/// The latencies that a shard measures.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Latencies {
     /// Reads of clients, from the request to the answer.
@@ -59,7 +59,7 @@ impl Histogram {
         self.counts[0] += 1;
     }
 
-    /// Adds the histogram of another core.
+    /// Adds the histogram of another shard.
     #[must_use]
     pub fn plus(mut self, other: &Self) -> Self {
         for (count, more) in self.counts.iter_mut().zip(other.counts) {

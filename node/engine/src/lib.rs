@@ -2,9 +2,9 @@
 //! files, clocks or threads. A *shell*, which is the runtime or the simulator, passes it inputs with
 //! the time, and carries out its effects.
 //!
-//! A core connects smaller machines. The gateway sends requests to the nodes that own their keys. The
-//! [`owner`] serves this core's slots, with the crates for storage, replication and Redis commands.
-//! The machines in `cluster` know the other hosts. Only core 0 has the ring.
+//! A shard connects smaller machines. The gateway sends requests to the nodes that own their keys. The
+//! [`owner`] serves this shard's slots, with the crates for storage, replication and Redis commands.
+//! The machines in `cluster` know the other hosts. Only shard 0 has the ring.
 //!
 //! This node founds a ring, and stores a value:
 //!
@@ -22,8 +22,8 @@
 //! let params = RingParams { ring: "demo".into(), successors: 4, virtual_nodes_max: 1, value_max: 1_000 };
 //! let second = Duration::from_secs(1);
 //! let config = CoreConfig {
-//!     core: 0,
-//!     cores: 1,
+//!     shard: 0,
+//!     shards: 1,
 //!     slots: vec![key.slot()],
 //!     log: None,
 //! #   virtual_nodes: 1,
@@ -32,7 +32,7 @@
 //! #       bootstrap: Vec::new(), cluster_port: 0,
 //! #   },
 //! #   router: RouterConfig::new(params.clone(), name.clone()),
-//! #   shard: storage::shard::ShardConfig { memory_max: 1 << 24, tombstone_age_ms: 60_000, seed: 1 },
+//! #   store: storage::shard::ShardConfig { memory_max: 1 << 24, tombstone_age_ms: 60_000, seed: 1 },
 //! #   copies: replication::ReplicaConfig {
 //! #       copies: 1, write_quorum: 1, write_quorum_min: 1, zone: Default::default(), repair_rate: u64::MAX,
 //! #       compare_interval: second, reach_timeout: second, repair_delay: second,

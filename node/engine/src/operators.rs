@@ -1,4 +1,4 @@
-//! Requests of operators: show this node's members, show the whole ring, or leave it. Core 0 serves
+//! Requests of operators: show this node's members, show the whole ring, or leave it. Shard 0 serves
 //! them, because it holds the ring.
 
 mod census;
@@ -27,7 +27,7 @@ use super::request::Ticket;
 use super::scan::{Listing, ScanError};
 use crate::config::CoreConfig;
 
-/// An operator's request, answered by core 0.
+/// An operator's request, answered by shard 0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AdminRequest {
     /// This node's members, neighbours, fingers and peers.
@@ -55,7 +55,7 @@ pub enum AdminAnswer {
     Left,
     /// To `Core::handle_scan`.
     Keys(Result<Listing, ScanError>),
-    /// To `Core::handle_inquiry`; `None` if the core did not answer.
+    /// To `Core::handle_inquiry`; `None` if the shard did not answer.
     Doubt(Option<Doubt>),
 }
 
@@ -96,7 +96,7 @@ impl Operators {
         }
     }
 
-    /// Handles an operator's request. A core without the ring answers with what it knows.
+    /// Handles an operator's request. A shard without the ring answers with what it knows.
     pub(super) fn handle_request(
         &mut self,
         ticket: Ticket,

@@ -1,4 +1,4 @@
-//! Collects the effects of a turn. All frames for one link, and all mail for one core, become one
+//! Collects the effects of a turn. All frames for one link, and all mail for one shard, become one
 //! output, so that a turn encrypts and sends only once for each connection.
 
 pub mod effect;
@@ -24,7 +24,7 @@ use crate::request::{Asker, Ticket};
 /// The outputs of one turn, by their destinations. They leave in the order of the fields.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
-    core: u8,
+    shard: u8,
     /// Levels to store, which overtake the outputs that may still grow, and the outputs of the failure
     /// detector, which take no other path.
     pub(crate) first: VecDeque<Effect>,
@@ -33,13 +33,13 @@ pub(crate) struct Outbox {
     /// The place of each link in `replies`, which also counts those that were taken out.
     places: HashTable<(Link, usize)>,
     replies_taken: usize,
-    /// The mail for each core. The parcel of this core has the answers for its own servers.
+    /// The mail for each shard. The parcel of this shard has the answers for its own servers.
     parcels: Vec<Option<Parcel>>,
-    /// For each core, the number of the last parcel that has left with a place.
+    /// For each shard, the number of the last parcel that has left with a place.
     parcels_sent: Vec<u64>,
     /// The requests in all parcels that have left.
     pub(crate) mailed_requests: u64,
-    /// The cores that have a parcel.
+    /// The shards that have a parcel.
     addressees: VecDeque<u8>,
     others: VecDeque<Effect>,
     /// The shell polls these apart from the effects.
@@ -48,10 +48,10 @@ pub(crate) struct Outbox {
     slot_messages: usize,
 }
 
-/// The core that holds a link, and the number of the link there.
+/// The shard that holds a link, and the number of the link there.
 type Link = (u8, u64);
 
-/// The frames for one link. If another core holds the link, that one only passes them on.
+/// The frames for one link. If another shard holds the link, that one only passes them on.
 #[derive(Debug)]
 struct Replies {
     link: Link,
@@ -61,16 +61,16 @@ struct Replies {
 }
 
 impl Outbox {
-    pub(crate) fn new(core: u8) -> Self {
+    pub(crate) fn new(shard: u8) -> Self {
         Self {
-            core,
+            shard,
             parcels: (0..=u8::MAX).map(|_| None).collect(),
             parcels_sent: vec![0; 256],
             ..Self::default()
         }
     }
 
-    /// Sends a message to a peer over this core's own link.
+    /// Sends a message to a peer over this shard's own link.
     pub(crate) fn send(&mut self, to: &NodeName, request: RequestId, message: &Message<'_>) {
         codec::encode(self.frames_to(to), request, message);
     }
@@ -94,12 +94,12 @@ impl Outbox {
         &mut self.sends[place].1
     }
 
-    /// Answers a client or another node's gateway. If the request came to another core, the answer
-    /// goes through that core's mailbox.
+    /// Answers a client or another node's gateway. If the request came to another shard, the answer
+    /// goes through that shard's mailbox.
     #[inline(always)]
     pub(crate) fn answer(&mut self, asker: Asker, answer: &Answer<&[u8]>) {
         match asker {
-            Asker::Front { core, ticket } => self.parcel(core).answers.add(ticket, answer),
+            Asker::Front { shard, ticket } => self.parcel(shard).answers.add(ticket, answer),
             Asker::Gateway(reply) if asker.is_batched() => self.answer_in_batch(reply, answer),
             Asker::Client(reply) | Asker::Gateway(reply) => self.answer_link(asker, reply, answer),
         }
@@ -109,16 +109,16 @@ impl Outbox {
         if asker.is_client() && answer.is_hash() {
             return self.answer_link(asker, reply, &Answer::Failed(invalid(WRONG_TYPE.into())));
         }
-        if reply.core == self.core {
+        if reply.shard == self.shard {
             return codec::encode_answer(self.frames_on(reply), reply.request, answer);
         }
-        let parcel = self.parcel(reply.core);
+        let parcel = self.parcel(reply.shard);
         let answer = answer.clone().map(|value| parcel.values.add(value));
         parcel.mail.push(Mail::Answer { asker, answer });
     }
 
     fn answer_in_batch(&mut self, reply: ReplyTo, answer: &Answer<&[u8]>) {
-        let it = self.replies((reply.core, reply.link));
+        let it = self.replies((reply.shard, reply.link));
         let begin = || batch::begin(&mut it.frames, RequestId::default());
         let (start, at) = (*it.batch.get_or_insert_with(begin), it.frames.len());
         codec::encode_answer(&mut it.frames, reply.request, answer);
@@ -135,14 +135,14 @@ impl Outbox {
         self.push(Effect::Admin { ticket, answer });
     }
 
-    /// Answers a peer, on this core's link or through the mailbox of the core that holds it.
+    /// Answers a peer, on this shard's link or through the mailbox of the shard that holds it.
     pub(crate) fn reply(&mut self, reply: ReplyTo, message: &Message<'_>) {
         codec::encode(self.frames_on(reply), reply.request, message);
     }
 
     /// Answers a peer with whole frames.
     pub(crate) fn reply_frame(&mut self, reply: ReplyTo, frames: Vec<u8>) {
-        self.relay((reply.core, reply.link), frames);
+        self.relay((reply.shard, reply.link), frames);
     }
 
     /// Adds whole frames to those for a link. The first ones are not copied.
@@ -155,23 +155,23 @@ impl Outbox {
 
     /// The frames of this turn for the link from which a request came.
     pub(crate) fn frames_on(&mut self, reply: ReplyTo) -> &mut Vec<u8> {
-        self.replies((reply.core, reply.link)).whole_frames()
+        self.replies((reply.shard, reply.link)).whole_frames()
     }
 
     /// Closes the link from which a request came.
-    pub(crate) fn close(&mut self, core: u8, link: u64, reason: String) {
-        if core == self.core {
+    pub(crate) fn close(&mut self, shard: u8, link: u64, reason: String) {
+        if shard == self.shard {
             self.push(Effect::Close { link, reason });
         } else {
-            self.mail(core, Mail::Close { link, reason });
+            self.mail(shard, Mail::Close { link, reason });
         }
     }
 
     /// Passes an event to the shell that has its client.
     pub(crate) fn tell_room(&mut self, event: RoomEvent) {
-        match event.asker().core() {
-            core if core == self.core => self.room_events.push_back(event),
-            core => self.mail(core, Mail::Room(event)),
+        match event.asker().shard() {
+            shard if shard == self.shard => self.room_events.push_back(event),
+            shard => self.mail(shard, Mail::Room(event)),
         }
     }
 
@@ -207,19 +207,19 @@ impl Outbox {
             if let Ok(entry) = self.places.find_entry(hash(it.link), |of| of.0 == it.link) {
                 entry.remove();
             }
-            let ((core, link), frames) = (it.link, mem::take(it.whole_frames()));
-            if core == self.core {
+            let ((shard, link), frames) = (it.link, mem::take(it.whole_frames()));
+            if shard == self.shard {
                 return Some(Effect::Reply { link, frames });
             }
-            self.mail(core, Mail::Reply { link, frames });
+            self.mail(shard, Mail::Reply { link, frames });
         }
         self.slot_messages = 0;
         let Some(to) = self.addressees.pop_front() else {
             return self.others.pop_front();
         };
         let parcel = self.parcels[usize::from(to)].take()?;
-        if to == self.core {
-            assert!(parcel.mail.is_empty(), "no core mails to itself");
+        if to == self.shard {
+            assert!(parcel.mail.is_empty(), "no shard mails to itself");
             return Some(Effect::Answers(parcel.answers));
         }
         Some(self.post(to, parcel))
@@ -231,7 +231,7 @@ impl Outbox {
             let sent = &mut self.parcels_sent[usize::from(to)];
             *sent += 1;
             parcel.place = Some(Place {
-                from: self.core,
+                from: self.shard,
                 number: *sent,
             });
             let request_batches = parcel.mail.iter().filter_map(Mail::as_request_batch);
@@ -285,8 +285,8 @@ impl Replies {
     }
 }
 
-const fn hash((core, link): Link) -> u64 {
-    (link ^ link >> 32 ^ (core as u64) << 8).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+const fn hash((shard, link): Link) -> u64 {
+    (link ^ link >> 32 ^ (shard as u64) << 8).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
 /// The room that the frames for a link get in advance. A turn may answer a thousand links.
@@ -311,7 +311,7 @@ mod tests {
         let mut outbox = Outbox::new(0);
         let peer = NodeName::parse("127.0.0.1:1").expect("a name");
         let reply = ReplyTo {
-            core: 0,
+            shard: 0,
             link: 7,
             request: RequestId(1),
         };
@@ -331,16 +331,16 @@ mod tests {
     }
 
     #[test]
-    fn answers_to_links_of_other_cores_are_mailed() {
+    fn answers_to_links_of_other_shards_are_mailed() {
         let mut outbox = Outbox::new(0);
         let reply = ReplyTo {
-            core: 1,
+            shard: 1,
             link: 7,
             request: RequestId(1),
         };
         outbox.reply(reply, &Message::Pong);
-        let [Mail::Reply { link: 7, .. }] = &mail_to_core_1(&mut outbox)[..] else {
-            panic!("the link is that of core 1")
+        let [Mail::Reply { link: 7, .. }] = &mail_to_shard_1(&mut outbox)[..] else {
+            panic!("the link is that of shard 1")
         };
     }
 
@@ -354,8 +354,8 @@ mod tests {
     fn a_batch_ends_before_another_frame_before_a_long_answer_and_when_it_is_full() {
         use codec::kind::{BATCH, PONG, VALUE};
         let request = RequestId::of(0, crate::ids::TAG_MEMBER, 0, 0);
-        let links = [0, 1].map(|core| ReplyTo {
-            core,
+        let links = [0, 1].map(|shard| ReplyTo {
+            shard,
             link: 7,
             request,
         });
@@ -378,7 +378,7 @@ mod tests {
             }
         }
         let Some(Effect::Reply { link: 7, frames }) = outbox.pop() else {
-            panic!("core 0 holds the first link")
+            panic!("shard 0 holds the first link")
         };
         assert_eq!(
             shape(&frames),
@@ -391,33 +391,33 @@ mod tests {
                 (BATCH, 1)
             ]
         );
-        let mail = mail_to_core_1(&mut outbox);
+        let mail = mail_to_shard_1(&mut outbox);
         assert!(matches!(&mail[..], [Mail::Reply { frames: it, .. }] if *it == frames));
     }
 
-    fn mail_to_core_1(outbox: &mut Outbox) -> Vec<Mail> {
+    fn mail_to_shard_1(outbox: &mut Outbox) -> Vec<Mail> {
         match outbox.pop() {
             Some(Effect::Mail { to: 1, parcel }) => parcel.mail,
-            other => panic!("mail to core 1 is due: {other:?}"),
+            other => panic!("mail to shard 1 is due: {other:?}"),
         }
     }
 
     #[test]
-    fn an_answer_leaves_from_the_core_that_was_asked() {
+    fn an_answer_leaves_from_the_shard_that_was_asked() {
         let answer = || Answer::Absent(Route::default());
-        let front = |core| Asker::Front {
-            core,
+        let front = |shard| Asker::Front {
+            shard,
             ticket: Ticket(5),
         };
         let mut outbox = Outbox::new(0);
         outbox.answer(front(1), &answer());
         let Some(Effect::Mail { to: 1, parcel }) = outbox.pop() else {
-            panic!("core 1 was asked")
+            panic!("shard 1 was asked")
         };
         assert_eq!(tickets(&parcel.answers), [Ticket(5)]);
         outbox.answer(front(0), &answer());
         let Some(Effect::Answers(own)) = outbox.pop() else {
-            panic!("core 0 was asked")
+            panic!("shard 0 was asked")
         };
         assert_eq!(tickets(&own), [Ticket(5)]);
     }
@@ -428,13 +428,13 @@ mod tests {
         outbox.mail(1, Mail::Later(Ticket(1)));
         outbox.mail(2, Mail::Later(Ticket(2)));
         outbox.mail(1, Mail::Later(Ticket(3)));
-        let [Mail::Later(Ticket(1)), Mail::Later(Ticket(3))] = mail_to_core_1(&mut outbox)[..]
+        let [Mail::Later(Ticket(1)), Mail::Later(Ticket(3))] = mail_to_shard_1(&mut outbox)[..]
         else {
-            panic!("both are for core 1")
+            panic!("both are for shard 1")
         };
         outbox.mail(1, Mail::Later(Ticket(4)));
         assert!(matches!(outbox.pop(), Some(Effect::Mail { to: 2, .. })));
-        assert_eq!(mail_to_core_1(&mut outbox).len(), 1);
+        assert_eq!(mail_to_shard_1(&mut outbox).len(), 1);
         assert!(outbox.pop().is_none());
     }
 }

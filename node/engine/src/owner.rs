@@ -1,7 +1,7 @@
 //! The owner's side of a request: decides whether this node serves a key, gives each write its
 //! version, and holds answers back until enough disks have the write.
 //!
-//! Each core has one owner, which holds the core's shard and looks after its copies on other hosts.
+//! Each shard has one owner, which holds the shard's shard and looks after its copies on other hosts.
 //! After any call that takes `&mut self`, except the fast reads, which only count, call
 //! [`Owner::poll_message`] and [`Owner::poll_answer`] until they return `None`. At the end of a
 //! turn, also call [`Owner::poll_job`] and [`Owner::poll_timeout`]. The messages of a ring with ranks
@@ -81,14 +81,14 @@ use crate::broker::Broker;
 /// The settings of an owner.
 #[derive(Clone, Copy, Debug)]
 pub struct OwnerConfig {
-    /// The number of the owner's core, from 0.
-    pub core: u8,
-    /// The number of cores of the node.
-    pub cores: u8,
+    /// The number of the owner's shard, from 0.
+    pub shard: u8,
+    /// The number of shards of the node.
+    pub shards: u8,
     /// The highest 64 bits of the node's id.
     pub id_high: u64,
     /// The settings of the shard.
-    pub shard: ShardConfig,
+    pub store: ShardConfig,
     /// The length of the longest value, in bytes.
     pub value_max: u32,
     /// The settings of the shard's log. Without a log, all records are lost when the process ends.
@@ -102,7 +102,7 @@ pub struct OwnerConfig {
     pub waits_bytes_max: usize,
 }
 
-/// The owner's side of all requests on one core's keys.
+/// The owner's side of all requests on one shard's keys.
 pub struct Owner {
     config: OwnerConfig,
     shard: Shard,
@@ -150,7 +150,7 @@ pub struct Owner {
     sweep: Sweep,
     /// The budget for dropping released slots until the next timeout. The others ask again then.
     drops: Slice,
-    /// The number of the core's requests at its last timeout.
+    /// The number of the shard's requests at its last timeout.
     requests_seen: u64,
     /// A wait ends this long before the client's deadline, so that the client gets the reason and not a
     /// bare timeout.
@@ -167,7 +167,7 @@ pub struct Owner {
     may_evict: bool,
     /// Whether the ring takes deltas and the other records of format 5.
     pub(crate) has_format_5: bool,
-    /// A random number of this core and process.
+    /// A random number of this shard and process.
     tie: u64,
 }
 
@@ -185,9 +185,9 @@ pub enum Serving {
 /// Where a key is.
 #[derive(Clone, Copy, Debug)]
 pub enum Prepared {
-    /// On this core.
+    /// On this shard.
     Here(Probe),
-    /// On another core of this node, which has the key's slot.
+    /// On another shard of this node, which has the key's slot.
     Near(Slot),
     /// On another node, or this one cannot tell.
     Elsewhere(Slot),
@@ -198,12 +198,12 @@ pub enum Prepared {
 pub struct Located {
     /// Where the key is.
     pub prepared: Prepared,
-    /// Its slot, which a node that is alone and has one core does not compute.
+    /// Its slot, which a node that is alone and has one shard does not compute.
     pub slot: Option<Slot>,
 }
 
 impl Located {
-    /// The probe of the key, if this core has it.
+    /// The probe of the key, if this shard has it.
     #[inline]
     #[must_use]
     pub const fn probe(&self) -> Option<Probe> {
@@ -221,13 +221,13 @@ impl Owner {
         replica.set_doubt_rules(DoubtRules::standard(config.log.is_some()));
         // The seed is secret, and the tie is not.
         let tie = Id::digest(&[
-            &config.shard.seed.to_le_bytes(),
+            &config.store.seed.to_le_bytes(),
             &config.id_high.to_le_bytes(),
-            &[config.core],
+            &[config.shard],
         ])
         .high();
         Self {
-            shard: Shard::new(config.shard),
+            shard: Shard::new(config.store),
             lender: None,
             replica,
             clock: VersionClock::new(config.id_high),
@@ -249,7 +249,7 @@ impl Owner {
             watched: Box::new([Duration::ZERO; _]),
             seen: None,
             committed: (Lsn(0), 0, [false; 2]),
-            memberships: Memberships::new(tie, config.shard.tombstone_age_ms),
+            memberships: Memberships::new(tie, config.store.tombstone_age_ms),
             set_aside: Vec::new(),
             forwarders: BTreeSet::new(),
             sweep: Sweep::default(),
@@ -272,13 +272,13 @@ impl Owner {
     }
 
     /// Begins to read the log, if the configuration asks for one. `files` are the files in the
-    /// folder of this core's shard.
+    /// folder of this shard's shard.
     pub fn recover(&mut self, files: &[FoundFile], encryption: Option<Encryption>) {
         if let Some(log) = self.config.log {
             if files.is_empty() {
                 self.memberships.handle_empty_log();
             }
-            self.shard = Shard::with_log(self.config.shard, log, encryption, files);
+            self.shard = Shard::with_log(self.config.store, log, encryption, files);
             self.shard.set_eviction(self.evictor.policy);
             self.join_pool(self.lender.clone());
         }
@@ -287,7 +287,7 @@ impl Owner {
     pub(crate) fn join_pool(&mut self, lender: Option<Lender>) {
         if let Some(lender) = &lender {
             self.shard.join_pool(
-                self.config.core,
+                self.config.shard,
                 Lender::clone(lender),
                 self.config.value_max,
             );
@@ -333,7 +333,7 @@ impl Owner {
 
     /// Applies new settings. Requests that wait keep their deadlines.
     pub fn renew(&mut self, memory_max: u64, request_deadline: Duration) {
-        self.config.shard.memory_max = memory_max;
+        self.config.store.memory_max = memory_max;
         self.config.request_deadline = request_deadline;
         self.margin = margin(request_deadline);
         self.shard.set_memory_max(memory_max);
@@ -354,11 +354,11 @@ impl Owner {
         }
     }
 
-    /// The core of this node that has the key of a request.
-    pub(super) fn core_of<V>(&self, request: &mut Request<V>) -> u8 {
-        match self.config.cores {
+    /// The shard of this node that has the key of a request.
+    pub(super) fn shard_of<V>(&self, request: &mut Request<V>) -> u8 {
+        match self.config.shards {
             0 | 1 => 0,
-            cores => request.slot().core(cores),
+            shards => request.slot().shard(shards),
         }
     }
 
@@ -366,26 +366,26 @@ impl Owner {
         self.is_alone || self.named.contains(slot)
     }
 
-    /// Whether this core, which has the slot of a request, serves it now. Another host may still
+    /// Whether this shard, which has the slot of a request, serves it now. Another host may still
     /// serve it, or may have begun to.
     pub(super) fn is_serving<V>(&self, request: &mut Request<V>) -> bool {
         self.serves(|| request.slot())
     }
 
-    /// Whether this core serves the slot of a request, or has it in doubt.
+    /// Whether this shard serves the slot of a request, or has it in doubt.
     #[inline(always)]
     pub(super) fn takes<V>(&self, request: &mut Request<V>) -> bool {
         self.is_serving(request) || self.replica.stays_in_doubt(|| request.slot())
     }
 
-    /// Whether this core serves a slot, which a node that is alone does not compute.
+    /// Whether this shard serves a slot, which a node that is alone does not compute.
     pub(crate) fn serves(&self, slot: impl FnOnce() -> Slot) -> bool {
         self.is_alone || self.replica.is_serving(slot())
     }
 
-    /// Whether this core answers for the keys of a slot now.
+    /// Whether this shard answers for the keys of a slot now.
     pub(super) fn answers_for(&self, slot: Slot) -> bool {
-        slot.core(self.config.cores) == self.config.core
+        slot.shard(self.config.shards) == self.config.shard
             && (self.is_named(slot) || self.replica.is_deputy(slot))
             && self.serves(|| slot)
     }
@@ -402,17 +402,19 @@ impl Owner {
     #[inline(always)]
     pub(super) fn locate(&self, key: &Key) -> Located {
         self.locate_in(
-            (!self.is_alone || self.config.cores > 1).then(|| key.slot()),
+            (!self.is_alone || self.config.shards > 1).then(|| key.slot()),
             key,
         )
     }
 
-    /// Finds a key by its slot, which only a node that is alone and has one core may leave out.
+    /// Finds a key by its slot, which only a node that is alone and has one shard may leave out.
     #[inline(always)]
     pub(super) fn locate_in(&self, slot: Option<Slot>, key: &Key) -> Located {
         let prepared = match slot {
             Some(slot) if !self.is_named(slot) => Prepared::Elsewhere(slot),
-            Some(slot) if slot.core(self.config.cores) != self.config.core => Prepared::Near(slot),
+            Some(slot) if slot.shard(self.config.shards) != self.config.shard => {
+                Prepared::Near(slot)
+            }
             Some(slot) if !self.serves(|| slot) => Prepared::Elsewhere(slot),
             _ => {
                 // Writes and confirmed reads need the row of their slot.
@@ -434,7 +436,7 @@ impl Owner {
         }
     }
 
-    /// Carries out a request on a key of this core. Returns `None` if the answer has to wait for
+    /// Carries out a request on a key of this shard. Returns `None` if the answer has to wait for
     /// the disk: [`Owner::poll_answer`] returns it later. `probe` is that of the key, if known.
     #[inline(always)]
     pub fn handle_request(
@@ -529,7 +531,7 @@ impl Owner {
         self.memberships
             .check_distrust(&self.replica, &self.shard, now);
         self.memberships
-            .handle_timeout(Slot::new(self.config.core.into()), &mut self.shard, now);
+            .handle_timeout(Slot::new(self.config.shard.into()), &mut self.shard, now);
         self.update_is_alone();
         if self.evictor.is_on() {
             self.handle_eviction_timeout(now);

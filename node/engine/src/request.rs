@@ -18,10 +18,10 @@ pub struct Ticket(pub u64);
 /// Where an answer goes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Asker {
-    /// To one of this node's own servers (DHT API or admin), on core `core`.
+    /// To one of this node's own servers (DHT API or admin), on shard `shard`.
     Front {
-        /// The server's core.
-        core: u8,
+        /// The server's shard.
+        shard: u8,
         /// The number that the server gave the request.
         ticket: Ticket,
     },
@@ -47,7 +47,7 @@ impl StringReaders {
     }
 }
 
-/// The terms of a request. They travel with it from core to core.
+/// The terms of a request. They travel with it from shard to shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Terms {
     /// Where the answer goes.
@@ -75,9 +75,9 @@ pub const AHEAD_MAX: usize = 32;
 /// The part of the system that has a request after `Core::handle_request`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Taker {
-    /// This core's shard, which keeps the order of the requests on a slot.
+    /// This shard's shard, which keeps the order of the requests on a slot.
     Shard,
-    /// The shard of another core of this node. It receives the requests on a slot in their order.
+    /// The shard of another shard of this node. It receives the requests on a slot in their order.
     Core,
     /// Another node, or no part at all, because the request was refused.
     Elsewhere,
@@ -86,11 +86,11 @@ pub enum Taker {
 }
 
 impl Asker {
-    /// The core that has the connection or the link.
-    pub(super) const fn core(&self) -> u8 {
+    /// The shard that has the connection or the link.
+    pub(super) const fn shard(&self) -> u8 {
         match self {
-            Self::Front { core, .. } => *core,
-            Self::Client(reply) | Self::Gateway(reply) => reply.core,
+            Self::Front { shard, .. } => *shard,
+            Self::Client(reply) | Self::Gateway(reply) => reply.shard,
         }
     }
 
@@ -99,7 +99,7 @@ impl Asker {
         !matches!(self, Self::Gateway(_))
     }
 
-    /// Whether the request came in a request batch. Its answer then joins a batch on the core that gives it.
+    /// Whether the request came in a request batch. Its answer then joins a batch on the shard that gives it.
     #[inline]
     pub(super) const fn is_batched(&self) -> bool {
         matches!(self, Self::Gateway(it) if ids::is_batched(it.request))
@@ -128,13 +128,13 @@ impl Asker {
 
     /// A number for the connection of this node's client.
     pub(super) const fn connection(&self) -> Option<u64> {
-        let on_core = match self {
+        let on_shard = match self {
             // The shell puts the place of the connection into these bits.
             Self::Front { ticket, .. } => ticket.0 >> 32 & ((1 << 30) - 1),
             Self::Client(reply) => reply.link ^ 1 << 55,
             Self::Gateway(_) => return None,
         };
-        Some(on_core ^ (self.core() as u64) << 56)
+        Some(on_shard ^ (self.shard() as u64) << 56)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Lists or counts the keys of the ring, one step of a scan at a time.
 //!
 //! A step covers a range of ranks. It asks the owner of the first slot that no page has covered yet.
-//! The page covers all slots of that owner's core, and may shorten the range. A slot that no host
+//! The page covers all slots of that owner's shard, and may shorten the range. A slot that no host
 //! serves is never skipped: the step waits for it, and then fails.
 //!
 //! After any call that takes `&mut self`, call `poll_output` until it returns `None`.
@@ -264,7 +264,7 @@ impl Scans {
         step.asked = None;
         step.retry_at = (now.mono + step.timeout / 2).min(step.progress_at + step.timeout);
         let id = self.ids.issue();
-        let id = RequestId::of(id.core(), id.tag(), slot.number(), id.sequence());
+        let id = RequestId::of(id.shard(), id.tag(), slot.number(), id.sequence());
         self.outputs
             .push_back(ScanOutput::Lookup(id, slot.position(), mode, step.retry_at));
         self.steps.insert(id, step);

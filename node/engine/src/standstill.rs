@@ -73,7 +73,7 @@ impl StandstillWatch {
         shards.filter_map(move |(shard, seen)| (seen.unchanged_for >= limit).then_some(shard))
     }
 
-    /// Whether the watcher's core must get no input for now. Without partners it goes on, because no
+    /// Whether the watcher's shard must get no input for now. Without partners it goes on, because no
     /// other host would serve its slots.
     #[must_use]
     pub fn must_wait(&self, core: &Core) -> bool {

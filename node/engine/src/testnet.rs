@@ -1,4 +1,4 @@
-//! A ring of cores in memory, on virtual time, for the engine's tests, the fuzzer of peers and the
+//! A ring of shards in memory, on virtual time, for the engine's tests, the fuzzer of peers and the
 //! benches. A [`Plan`] describes the ring, which is that of `chordite init` by default.
 //!
 //! The net has no randomness. Frames, mail and disk jobs take no time, and arrive in the order in which
@@ -30,7 +30,7 @@ use crate::core::Core;
 use crate::core::effect::Effect;
 use crate::core::mail::Parcel;
 
-/// Hosts, and everything that travels between their cores and disks.
+/// Hosts, and everything that travels between their shards and disks.
 pub struct TestNet {
     plan: Plan,
     hosts: Vec<Host>,
@@ -39,23 +39,23 @@ pub struct TestNet {
     clients: Clients,
     now: Now,
     events: VecDeque<Event>,
-    /// The cores that have had an input since their last turn.
+    /// The shards that have had an input since their last turn.
     woken: VecDeque<Place>,
     holds: Vec<Hold>,
     held: Vec<Event>,
     closed: Vec<String>,
-    /// A test has taken frames off the wire, so a broken rule need not be a core's fault.
+    /// A test has taken frames off the wire, so a broken rule need not be a shard's fault.
     is_tampered: bool,
     /// No mail finds room in any mailbox.
     pub are_mailboxes_full: bool,
-    /// Whether reads visit the cores that have no turn. Otherwise all of them are mailed.
+    /// Whether reads visit the shards that have no turn. Otherwise all of them are mailed.
     pub has_visits: bool,
     /// Whether a request of this host and kind does not arrive. One on keys may arrive later.
     pub delays: Option<fn(usize, u8) -> bool>,
     pub delayed_requests: Vec<Sent>,
 }
 
-/// A host, and one of its cores.
+/// A host, and one of its shards.
 pub type Place = (usize, u8);
 
 /// Events that wait from [`TestNet::hold`] until [`TestNet::release`].
@@ -63,7 +63,7 @@ pub type Place = (usize, u8);
 pub enum Hold {
     /// The jobs of a host's disk.
     Disk(usize),
-    /// The mail between a host's cores.
+    /// The mail between a host's shards.
     Mail(usize),
     /// The dials, requests and answers from the first host to the second.
     Link(usize, usize),
@@ -79,8 +79,8 @@ enum Event {
 impl TestNet {
     /// The founded ring of `chordite init`.
     #[must_use]
-    pub fn new(hosts: usize, cores: u8) -> Self {
-        Plan::new(hosts, cores).found()
+    pub fn new(hosts: usize, shards: u8) -> Self {
+        Plan::new(hosts, shards).found()
     }
 
     fn with_plan(plan: Plan) -> Self {
@@ -114,10 +114,10 @@ impl TestNet {
         self.now
     }
 
-    /// Gives a running core a turn with this input. Its effects are on their way afterwards.
+    /// Gives a running shard a turn with this input. Its effects are on their way afterwards.
     pub fn on(&mut self, place: Place, input: impl FnOnce(&mut Core, Now)) {
-        if let Some((core, now)) = self.wake(place) {
-            input(core, now);
+        if let Some((shard, now)) = self.wake(place) {
+            input(shard, now);
         }
         self.end_turns();
     }
@@ -127,7 +127,7 @@ impl TestNet {
         let end = self.now.mono + Duration::from_millis(ms);
         self.deliver();
         while self.now.mono < end {
-            let due = self.cores().filter_map(Core::poll_timeout).min();
+            let due = self.shards().filter_map(Core::poll_timeout).min();
             // The timers of a node fire at whole milliseconds too.
             let next = due.map_or(end, |due| Duration::from_millis(due.as_millis() as u64));
             let next = next.max(self.now.mono) + Duration::from_millis(1);
@@ -144,7 +144,7 @@ impl TestNet {
         self.hosts.iter_mut().for_each(Host::note_new_time);
     }
 
-    /// Gives a turn to each core whose timeout is due.
+    /// Gives a turn to each shard whose timeout is due.
     pub fn run_timers(&mut self) {
         for place in self.places() {
             let due = self.core(place).and_then(Core::poll_timeout);
@@ -154,7 +154,7 @@ impl TestNet {
         }
     }
 
-    /// Lets everything arrive. As in a node, a core handles all inputs that are ready in one turn.
+    /// Lets everything arrive. As in a node, a shard handles all inputs that are ready in one turn.
     pub fn deliver(&mut self) {
         while !self.events.is_empty() {
             while let Some(event) = self.next_event() {

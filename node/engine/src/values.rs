@@ -17,8 +17,8 @@ pub struct Span {
     len: usize,
 }
 
-/// Answers to the requests of a core's own servers. They take few bytes, because each cache line
-/// that travels to another core costs time.
+/// Answers to the requests of a shard's own servers. They take few bytes, because each cache line
+/// that travels to another shard costs time.
 #[derive(Debug, Default)]
 pub struct Answers {
     /// Each has the length of its value in place of the value.
@@ -99,7 +99,7 @@ impl Answers {
 }
 
 /// Gives a new list room for a batch of items as long as its first one. An unused list allocates nothing, because
-/// it is slow to free memory on another core. There are few different sizes, so that the allocator
+/// it is slow to free memory on another shard. There are few different sizes, so that the allocator
 /// reuses memory that is still in the cache.
 #[cold]
 pub(super) fn give_room<T>(list: &mut Vec<T>, first: usize) {

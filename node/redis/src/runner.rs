@@ -13,7 +13,7 @@ use super::program::Outcome;
 use super::reply;
 use super::view::View;
 
-/// The interpreter and the buffers that the programs of a core share.
+/// The interpreter and the buffers that the programs of a shard share.
 #[derive(Debug, Default)]
 pub struct Runner {
     interpreter: Interpreter,

@@ -55,7 +55,7 @@ pub struct View<'s> {
     pub has_moved: bool,
 }
 
-/// The state that the views of a core share.
+/// The state that the views of a shard share.
 #[derive(Debug, Default)]
 pub struct Indexes {
     pub recent: IndexCache,

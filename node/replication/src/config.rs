@@ -23,13 +23,13 @@ pub struct ReplicaConfig {
     pub reach_timeout: Duration,
     /// The time that a lost host has to come back before another one gets copies in its place.
     pub repair_delay: Duration,
-    /// The most bytes of records that the cores of a host send or take in a second to make copies equal.
+    /// The most bytes of records that the shards of a host send or take in a second to make copies equal.
     pub repair_rate: u64,
 }
 
 impl ReplicaConfig {
-    /// A core that does not run for longer may have lost its slots to other hosts, and claims them
-    /// again. This time is well above `reach_timeout`, because new claims of a core that is only
+    /// A shard that does not run for longer may have lost its slots to other hosts, and claims them
+    /// again. This time is well above `reach_timeout`, because new claims of a shard that is only
     /// busy would make it busier.
     #[must_use]
     pub fn pause_max(&self) -> Duration {

@@ -24,7 +24,7 @@ use storage::store::record::Record;
 use storage::wal::log::AppendError;
 use storage::wal::names::Lsn;
 
-/// The records and hard states of a core. No method has a default, because a store that silently kept no hard
+/// The records and hard states of a shard. No method has a default, because a store that silently kept no hard
 /// state would lose writes.
 pub trait Copies {
     /// Applies records of different keys that have their versions: all of them, or none. If `is_beyond_cap`, a shard takes them
@@ -104,7 +104,7 @@ pub trait Copies {
     fn set_rank(&mut self, slot: Slot, rank: Option<Rank>) -> u64;
     /// The greatest stamp that a slot has committed, or was given as the position of a whole copy.
     fn position(&self, slot: Slot) -> u64;
-    /// Those of a core's `slots` that have a membership, and whose highest term has this tie. A host that has
+    /// Those of a shard's `slots` that have a membership, and whose highest term has this tie. A host that has
     /// lost its disk adopts the term of any write, but gets a membership only after a new claim.
     fn tied_slots(&self, tie: u64, slots: &[Slot]) -> SlotSet;
     /// A number that changes whenever [`Copies::tied_slots`] does.

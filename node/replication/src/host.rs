@@ -1,4 +1,4 @@
-//! The state that all slots of a core share: the rules, the other hosts, and the pace of work.
+//! The state that all slots of a shard share: the rules, the other hosts, and the pace of work.
 //!
 //! A *deputy* serves a slot in place of the host that the ring names. A host whose disk hangs turns to deputies in
 //! stages: it asks for them (`seeks_deputies`), hands its slots over (`gives_up_slots`), and leaves the slots there
@@ -47,7 +47,7 @@ use crate::stream::outbox::Outbox;
 use crate::unhashed::Unhashed;
 use proto::message::copies::{ExchangeId, Request};
 
-/// This host, as one core knows it.
+/// This host, as one shard knows it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Host {
     pub(crate) config: ReplicaConfig,
@@ -196,7 +196,7 @@ impl Host {
     }
 
     /// The time that a host has for an answer for which clients may wait. The failure detector
-    /// notices a silent host much sooner, so this concerns a host whose disk or core hangs.
+    /// notices a silent host much sooner, so this concerns a host whose disk or shard hangs.
     pub(crate) fn urgent_timeout(&self) -> Duration {
         self.timeout() / 2
     }

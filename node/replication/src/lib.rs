@@ -70,7 +70,7 @@
 //!     let (from, (replica, shard)) = (peers[at].name(), &mut hosts[1 - at]);
 //!     match output {
 //!         Output::Request { exchange, request, .. } => {
-//!             let to = ReplyTo { core: 0, link: exchanges.len() as u64, request: RequestId(0) };
+//!             let to = ReplyTo { shard: 0, link: exchanges.len() as u64, request: RequestId(0) };
 //!             exchanges.push(exchange);
 //!             replica.handle_request(from, to, slot, *request, shard, now);
 //!         }
@@ -124,5 +124,5 @@ pub use self::rules::Protocol;
 pub use self::rules::ranked::{Choice, choose, rank_of};
 pub use self::slot::SlotState;
 
-/// The view that all cores route by.
+/// The view that all shards route by.
 pub type SharedView = std::sync::Arc<proto::chord::RoutingView>;

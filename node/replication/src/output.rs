@@ -26,10 +26,10 @@ pub enum Output {
     },
     /// Answer a request, for `handle_response`.
     Response { to: ReplyTo, response: Response },
-    /// Send writes to a core of a host that has streams, for `handle_stream`.
+    /// Send writes to a shard of a host that has streams, for `handle_stream`.
     Append {
         to: NodeName,
-        core: u8,
+        shard: u8,
         frame: AppendFrame,
     },
     /// Answer such writes, for `handle_ack`.
@@ -48,7 +48,7 @@ pub enum Output {
 /// The address at which the sender of a frame with many slots takes an answer about one of them.
 pub(crate) fn about_slot(to: ReplyTo, slot: Slot) -> ReplyTo {
     let request = RequestId::of(
-        to.request.core(),
+        to.request.shard(),
         to.request.tag(),
         slot.number(),
         NO_EXCHANGE,

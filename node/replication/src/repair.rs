@@ -620,7 +620,7 @@ impl Repair {
 
     fn remove(&mut self, place: usize) -> SyncSession {
         let session = self.sessions.remove(place);
-        // This frees the memory, because a core has thousands of slots, and most have no session.
+        // This frees the memory, because a shard has thousands of slots, and most have no session.
         if self.sessions.is_empty() {
             self.sessions = Vec::new();
         }

@@ -1,8 +1,8 @@
-//! The replica of a core: it passes each input to the slots that it concerns, and collects their outputs. Despite its
+//! The replica of a shard: it passes each input to the slots that it concerns, and collects their outputs. Despite its
 //! name, it plays the owner's part too.
 //!
 //! An input first changes the state that all slots share, and then lets slots take their steps, so that each step sees
-//! the news. A core has thousands of slots, and must not step them all in every turn
+//! the news. A shard has thousands of slots, and must not step them all in every turn
 //! (`node/replication/src/replica/steps.rs`):
 //!
 //! - `step` and `step_each` step their slots at once.
@@ -51,7 +51,7 @@ use crate::stream::queue::Delivery;
 use crate::stream::receipts::Receipts;
 use proto::message::copies::{ExchangeId, Request, Response};
 
-/// The copies of a core's slots.
+/// The copies of a shard's slots.
 ///
 /// After the calls of a turn that take `&mut self`, call [`Replica::poll_output`] and [`Replica::poll_stored`] until
 /// they return `None`, and then [`Replica::poll_timeout`]. Call [`Replica::handle_committed`] when the disk has more.
@@ -76,7 +76,7 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// The copies of `slots`, which are those of one core of the host `name`, in ascending order.
+    /// The copies of `slots`, which are those of one shard of the host `name`, in ascending order.
     /// The host follows no other one, serves nothing, and keeps no memberships.
     #[must_use]
     pub fn new(
@@ -106,12 +106,12 @@ impl Replica {
         self.host.rules.set_doubt(rules);
     }
 
-    /// Shares `repair_rate` with the other cores of this host. Call this before any input.
+    /// Shares `repair_rate` with the other shards of this host. Call this before any input.
     pub fn share_rate(&mut self, booker: crate::Booker) {
         self.host.scheduler.booker.0 = Some(booker);
     }
 
-    /// Keeps memberships from now on. `tie` is a random number of this core and process. The slots that this host
+    /// Keeps memberships from now on. `tie` is a random number of this shard and process. The slots that this host
     /// serves get their first memberships, and all slots if it `founds` the ring.
     pub fn begin_memberships(
         &mut self,
@@ -398,12 +398,12 @@ impl Replica {
         }
     }
 
-    /// Stretches the deadlines of progress, because this core or a peer is short of processor time.
+    /// Stretches the deadlines of progress, because this shard or a peer is short of processor time.
     pub const fn set_slack(&mut self, slack: Duration) {
         self.host.reach.slack.0 = slack;
     }
 
-    /// The core has had requests of clients, so background work has to leave time for the next ones.
+    /// The shard has had requests of clients, so background work has to leave time for the next ones.
     pub fn note_clients(&mut self, now: Now) {
         self.host.scheduler.pace.0.note_clients(now.mono);
     }
@@ -524,7 +524,7 @@ impl Replica {
         });
     }
 
-    /// This core did not run for longer than [`ReplicaConfig::pause_max`], so that others may have
+    /// This shard did not run for longer than [`ReplicaConfig::pause_max`], so that others may have
     /// begun serving its slots. It claims them again before it answers any request.
     pub fn handle_pause(&mut self, copies: &mut impl Copies, now: Now) {
         if self.has_partners() && !planted::is(Bug::SleeperAnswers) {
@@ -741,7 +741,7 @@ impl Replica {
             .give_up(host, self.host.outbox.number);
         let peer = self.host.outbox.senders.find(host);
         if let Some(peer) = peer {
-            self.host.rounds.reset(peer, self.host.rounds.cores(peer));
+            self.host.rounds.reset(peer, self.host.rounds.shards(peer));
         }
         self.host.reach.detours.0.lose(host);
         if self.host.founder() == Some(host) {

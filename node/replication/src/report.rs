@@ -1,4 +1,4 @@
-//! The reports on the copies of a core, for operators, tests and the broker. `node/replication/src/replica/queries.rs`
+//! The reports on the copies of a shard, for operators, tests and the broker. `node/replication/src/replica/queries.rs`
 //! fills them in.
 
 use proto::membership::Term;
@@ -32,7 +32,7 @@ impl CopiesReport {
     }
 }
 
-/// The slots of a core that need an operator's attention.
+/// The slots of a shard that need an operator's attention.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DoubtReport {
     /// Slots of which this host cannot tell whether it has all records.
@@ -49,15 +49,15 @@ pub struct DoubtReport {
     pub possibly_lost: u64,
 }
 
-/// The work of a core on its slots since the start, without that for reads and writes.
+/// The work of a shard on its slots since the start, without that for reads and writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct WorkCounts {
     pub steps: u64,
-    /// The requests and responses about single slots that the core has sent.
+    /// The requests and responses about single slots that the shard has sent.
     pub messages: u64,
     /// How often a slot without a request of a client has begun to wait for other hosts.
     pub exchanges: u64,
-    /// How often the core has added a host to the group of a slot, or has removed one.
+    /// How often the shard has added a host to the group of a slot, or has removed one.
     pub group_changes: u64,
 }
 

@@ -1,8 +1,8 @@
 //! Confirms reads, so that an owner that has been replaced does not answer with old values (docs/design/reads.md).
 //!
 //! A reply for which the owner has written nothing waits until a majority has answered a *round* that left after
-//! the request arrived. Each *voter*, a core of a peer, answers with the set of slots for which it still has this
-//! core's term, and the read's slot has to be in it. One round serves all reads of a turn. With a *lease* from an
+//! the request arrived. Each *voter*, a shard of a peer, answers with the set of slots for which it still has this
+//! shard's term, and the read's slot has to be in it. One round serves all reads of a turn. With a *lease* from an
 //! earlier round, a read need not wait.
 //!
 //! `add` queues a read at its *quorum*, the voters that can confirm it. `send` probes enough of them at the end of the
@@ -34,7 +34,7 @@ pub(crate) struct Rounds {
     pub(crate) uses_leases: bool,
     /// No probe asks for a promise before this time.
     rests_until: Duration,
-    /// The random number in all terms of this core. A probe names it in place of a list of slots.
+    /// The random number in all terms of this shard. A probe names it in place of a list of slots.
     pub(crate) tie: u64,
     /// The number of the next round.
     round: u64,
@@ -61,12 +61,12 @@ pub(crate) struct Rounds {
     pub(crate) due: Option<Duration>,
 }
 
-/// A request to one core of a peer.
+/// A request to one shard of a peer.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Question {
-    /// For [`crate::Replica::handle_round`] on the core with this number.
+    /// For [`crate::Replica::handle_round`] on the shard with this number.
     Round(u8, RoundProbe),
-    /// For [`crate::Replica::handle_probes`] on the core of the first slot.
+    /// For [`crate::Replica::handle_probes`] on the shard of the first slot.
     Slots(Probes),
 }
 
@@ -109,14 +109,14 @@ impl Rounds {
         self.voters.of_peer(peer).for_each(Voter::forget_probes);
     }
 
-    pub(crate) fn cores(&self, peer: PeerId) -> u8 {
-        self.voters.cores(peer)
+    pub(crate) fn shards(&self, peer: PeerId) -> u8 {
+        self.voters.shards(peer)
     }
 
-    /// Forgets all probes and answers of a peer, which has so many cores from now on.
-    pub(crate) fn reset(&mut self, peer: PeerId, cores: u8) {
+    /// Forgets all probes and answers of a peer, which has so many shards from now on.
+    pub(crate) fn reset(&mut self, peer: PeerId, shards: u8) {
         // The waiting reads may have counted on these probes and answers, so they need another round.
-        self.voters.reset(peer, cores);
+        self.voters.reset(peer, shards);
         for at in 0..self.busy.len() {
             self.want(self.busy[at], Need::Majority, self.now);
         }
@@ -284,7 +284,7 @@ impl Rounds {
                 wants_promise,
             };
             self.questions
-                .push_back((voter.peer, Question::Round(voter.core, probe)));
+                .push_back((voter.peer, Question::Round(voter.shard, probe)));
             self.voters[id].ask(Probe {
                 round,
                 at: now,
@@ -306,7 +306,7 @@ impl Rounds {
         now: Duration,
         end: impl FnMut(Slot),
     ) {
-        if let Some(id) = self.voters.find(peer, answer.core)
+        if let Some(id) = self.voters.find(peer, answer.shard)
             && answer.round <= self.voters[id].asked.round
             && self.voters[id].take_answer(answer, now)
         {
@@ -436,8 +436,8 @@ impl Rounds {
     fn ask_by_slot(&mut self, id: VoterId, slots: BTreeSet<Slot>, term: impl Fn(Slot) -> Term) {
         let (voter, round) = (&self.voters[id], self.round);
         let slots = Vec::from_iter(slots.into_iter().map(|it| (it, term(it))));
-        // If the number of the peer's cores is not known, each slot needs a frame of its own.
-        for slots in slots.chunks(if self.voters.cores(voter.peer) == 0 {
+        // If the number of the peer's shards is not known, each slot needs a frame of its own.
+        for slots in slots.chunks(if self.voters.shards(voter.peer) == 0 {
             1
         } else {
             usize::MAX
@@ -463,6 +463,6 @@ impl Hash for Rounds {
     }
 }
 
-/// A core asks for no promise for so long after it has stopped serving a slot. The slots of a hand-over follow each
+/// A shard asks for no promise for so long after it has stopped serving a slot. The slots of a hand-over follow each
 /// other within this time.
 const REST_TIME: Duration = Duration::from_millis(200);

@@ -131,7 +131,7 @@ impl Protocol {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Rules {
     doubt: DoubtRules,
-    /// The random number in this core's terms, which orders two claims with the same counter. It is `None` unless the
+    /// The random number in this shard's terms, which orders two claims with the same counter. It is `None` unless the
     /// ring keeps memberships.
     tie: Option<u64>,
     /// Whether all hosts know ranks, and the settings allow them. The memberships may begin later.
@@ -154,7 +154,7 @@ impl Rules {
         self.protocol
     }
 
-    /// This core's term with a counter, if the protocol has terms.
+    /// This shard's term with a counter, if the protocol has terms.
     pub(crate) fn term(&self, counter: u64) -> Option<Term> {
         self.tie.map(|tie| Term { counter, tie })
     }
@@ -165,7 +165,7 @@ impl Rules {
         self.update();
     }
 
-    /// Begins the memberships with the tie of this core, or ends them.
+    /// Begins the memberships with the tie of this shard, or ends them.
     pub(crate) const fn set_memberships(&mut self, tie: Option<u64>) {
         self.tie = tie;
         self.update();

@@ -826,7 +826,7 @@ impl SlotState {
         }
     }
 
-    /// This core has not run for so long that the others may have gone on without it.
+    /// This shard has not run for so long that the others may have gone on without it.
     pub(crate) fn handle_pause(&mut self, cx: &mut Context<'_>) {
         if !self.leadership.is_replica() {
             self.stop(cx);

@@ -1,4 +1,4 @@
-//! The pages of the admin HTTP server. They run on the main thread, send calls to the cores and
+//! The pages of the admin HTTP server. They run on the main thread, send calls to the shards and
 //! wait for the answers, but only for a limited time.
 
 use std::sync::Arc;
@@ -198,7 +198,7 @@ async fn readyz(
         reasons = standstill::found(&node) => reasons,
         answer = check_ready(Arc::clone(&node), query) => return answer,
     };
-    let line = |why| format!("[-] {}: {why}\n", readiness::CORES_ANSWER);
+    let line = |why| format!("[-] {}: {why}\n", readiness::SHARDS_ANSWER);
     let lines = String::from_iter(reasons.iter().map(line));
     let text = format!("{lines}not ready{to_stop}\n");
     Ok((StatusCode::SERVICE_UNAVAILABLE, text).into_response())
@@ -265,8 +265,8 @@ async fn ring(State(node): State<Arc<Node>>) -> Result<Response, Refusal> {
 /// All members of the ring, with the state of their hosts.
 async fn hosts(node: &Node) -> Result<Vec<RingMember>, NoAnswer> {
     let mut members = members(node, AdminRequest::Hosts).await?;
-    let cores = node.run_all(|it| it.shell.look(Core::summary)).await?;
-    let summary = cores.iter().fold(Summary::default(), Summary::plus);
+    let shards = node.run_all(|it| it.shell.look(Core::summary)).await?;
+    let summary = shards.iter().fold(Summary::default(), Summary::plus);
     let name = node.current().config.advertise.to_string();
     if let Some(own) = members.iter_mut().find(|member| member.node == name) {
         own.host = Some(HostStatus::from(&summary));

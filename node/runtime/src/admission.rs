@@ -36,7 +36,7 @@
 //! An answer gets no room in advance if a third node passes it on, or if its request exceeds 256 KiB and goes to
 //! another node.
 //!
-//! A core takes at most two steps of TLS handshakes at the peer port, and two at the ports for Redis, before it serves
+//! A shard takes at most two steps of TLS handshakes at the peer port, and two at the ports for Redis, before it serves
 //! waiting clients and peers again.
 //!
 //! Each client has an `account` with its parts of the shares. Clients wait in one `fair_queue`, whatever they need.
@@ -79,7 +79,7 @@ pub(crate) struct Admission {
     pub(crate) ready: ReadyQueue,
     /// Notified when a client begins to wait for `requests`.
     pub(crate) shortage: Notify,
-    /// Shared by all cores.
+    /// Shared by all shards.
     pub(crate) rate_limits: Arc<RateLimits>,
 }
 
@@ -109,7 +109,7 @@ impl Admission {
         self.buffers.set_max(config.buffers_max);
     }
 
-    /// Settles with the other cores, at the end of a turn.
+    /// Settles with the other shards, at the end of a turn.
     pub(crate) fn balance(&self) {
         self.request_pool.balance(self.ready.clients().requests > 0);
         self.buffers.balance();

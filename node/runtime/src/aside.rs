@@ -1,5 +1,5 @@
 //! Whether the node has stepped aside: it can neither serve nor relay any slot, and sends its
-//! clients elsewhere, by one [`rule`]. The admin thread decides that, and the cores tell it when to look.
+//! clients elsewhere, by one [`rule`]. The admin thread decides that, and the shards tell it when to look.
 
 pub(crate) mod judge;
 pub(crate) mod rule;
@@ -21,9 +21,9 @@ pub(crate) struct Aside {
     is_strict: AtomicBool,
     /// Notified when the decision may be out of date.
     pub(crate) news: Notify,
-    /// Notified when the disk of a core is late, hangs or works again.
+    /// Notified when the disk of a shard is late, hangs or works again.
     pub(crate) disk_news: Notify,
-    /// The lock is held during a look at the cores, so that an old sight never follows a newer one.
+    /// The lock is held during a look at the shards, so that an old sight never follows a newer one.
     pub(crate) judge: Mutex<Judge>,
 }
 
@@ -45,7 +45,7 @@ impl Aside {
     }
 }
 
-/// Notices changes of one core, so that the admin thread of a quiet node need not poll.
+/// Notices changes of one shard, so that the admin thread of a quiet node need not poll.
 #[derive(Default)]
 pub(crate) struct Lookout {
     signs: Cell<Signs>,

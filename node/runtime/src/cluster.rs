@@ -1,7 +1,7 @@
 //! Which host serves which slots, as clients of Redis Cluster ask for it.
 //!
 //! The admin thread makes a map from the list of the ring's members. A map is renewed when it is a second
-//! old, or this node's neighbours have changed. The cores read it to tell clients where a key is.
+//! old, or this node's neighbours have changed. The shards read it to tell clients where a key is.
 
 pub(crate) mod redirects;
 

@@ -1,4 +1,4 @@
-//! Counters of one core. Only its thread counts.
+//! Counters of one shard. Only its thread counts.
 
 use std::cell::Cell;
 

@@ -1,4 +1,4 @@
-//! Carries out the disk jobs of one core's log. With io_uring, the worker's ring reads, writes and
+//! Carries out the disk jobs of one shard's log. With io_uring, the worker's ring reads, writes and
 //! syncs segments, and a separate thread does all other jobs, because those block. With epoll, the
 //! thread does every job. Writes into the page cache are the exception: with io_uring, the worker of
 //! a lone node makes these system calls itself, as long as they are fast.

@@ -1,4 +1,4 @@
-//! The founding of the host, which the links of all cores compare with that of their peers.
+//! The founding of the host, which the links of all shards compare with that of their peers.
 
 use std::io;
 use std::path::Path;
@@ -37,7 +37,7 @@ impl SharedFounding {
     }
 
     /// Stores the founding in the data folder `dir`, if the host ceases to be blank with this level. The lock keeps
-    /// the other cores from storing their levels, and from telling the founding, until it is durable.
+    /// the other shards from storing their levels, and from telling the founding, until it is durable.
     pub(crate) fn store(&self, level: FormatLevel, dir: Option<&Path>) -> io::Result<()> {
         let mut host = self.lock();
         let mut changed = *host;

@@ -1,4 +1,4 @@
-//! The means of a core's tasks: the event loop, sockets, clocks, timers, and ways to wait for each other.
+//! The means of a shard's tasks: the event loop, sockets, clocks, timers, and ways to wait for each other.
 //! These modules know no protocol.
 
 pub(crate) mod clock;

@@ -3,7 +3,7 @@
 //! it decides nothing about the ring or the data.
 //!
 //! Start: `node::prepare` checks everything and binds the ports, then the workers start, and the
-//! admin server runs on the calling thread. When every core has read its log, the node opens its
+//! admin server runs on the calling thread. When every shard has read its log, the node opens its
 //! ports and joins the ring (`node::start`). Stop: the node answers the requests it has, leaves the
 //! ring, flushes its logs, closes all connections and ends the workers (`node::stop`).
 
@@ -31,7 +31,7 @@ use files::config::Config;
 pub use admin::kv::stored_line;
 pub use admin::own_hosts::{OwnHosts, check_host_count};
 pub use admin::page;
-pub use admin::readiness::{CORES_ANSWER, NOT_STOPPING};
+pub use admin::readiness::{NOT_STOPPING, SHARDS_ANSWER};
 pub use error::ServeError;
 pub use io::driver::check_io_uring;
 pub use io::listen::retry_while_in_use;

@@ -10,7 +10,7 @@ use proto::{dht_api, resp};
 /// RLIMIT_MEMLOCK.
 pub(crate) const RING_ENTRIES: u32 = 256;
 
-/// Messages from other cores that are handled in one turn.
+/// Messages from other shards that are handled in one turn.
 pub(crate) const MAILS_PER_TURN: usize = 256;
 
 /// Size at which a receive buffer starts, and to which it shrinks back.
@@ -24,10 +24,10 @@ pub(crate) const RECEIVE_BYTES_MAX: usize = 128 * 1024;
 /// grows only when it is nearly full.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// The most room that a core offers to the long answers of a turn.
+/// The most room that a shard offers to the long answers of a turn.
 pub(crate) const OFFER_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Bytes of long answers on their way to a core, from which it fetches no further ones. Short answers
+/// Bytes of long answers on their way to a shard, from which it fetches no further ones. Short answers
 /// wait behind them on the links.
 pub(crate) const WINDOW_BYTES: usize = 2 * LINK_CHUNK_BYTES;
 
@@ -46,7 +46,7 @@ pub(crate) const OUTPUT_BYTES_KEPT: usize = 16 * 1024;
 /// The longest time that the first answers to a pipeline wait for the others.
 pub(crate) const PIPELINE_WAIT: Duration = Duration::from_millis(10);
 
-/// Requests of one API connection that may be in progress on other cores and nodes.
+/// Requests of one API connection that may be in progress on other shards and nodes.
 pub(crate) const API_IN_FLIGHT_MAX: usize = 256;
 
 /// Bytes of a value that count as one more request.
@@ -118,7 +118,7 @@ pub(crate) const HANDSHAKES_WAITING_MAX: usize = 64;
 /// that wait for an earlier one, and expected answers, estimated by the size of the last ones.
 pub(crate) const API_IN_FLIGHT_BYTES_MAX: usize = 1024 * 1024;
 
-/// Bytes of values that all requests in progress on one core may hold.
+/// Bytes of values that all requests in progress on one shard may hold.
 pub(crate) const OPERATIONS_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 pub(crate) const API_CONNECTIONS_MAX: usize = 16 * 1024;
@@ -147,7 +147,7 @@ pub(crate) const LINGER_DEADLINE: Duration = Duration::from_secs(1);
 /// for a second or more.
 pub(crate) const CONNECT_AGE_MIN: Duration = Duration::from_millis(20);
 
-/// Links of one core in each direction.
+/// Links of one shard in each direction.
 pub(crate) const LINKS_MAX: usize = 4096;
 
 /// Bytes queued for a link that is not up yet; more are dropped.
@@ -160,7 +160,7 @@ pub(crate) const LINK_OUTPUT_BYTES_PAUSE: usize = 2 * 1024 * 1024;
 /// and the link is closed.
 pub(crate) const LINK_OUTPUT_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Frames of a link that the core handles before the resulting outputs are carried out.
+/// Frames of a link that the shard handles before the resulting outputs are carried out.
 pub(crate) const LINK_FRAMES_PER_BATCH: usize = 64;
 
 /// Bytes of frames that are encrypted and sent at once.
@@ -205,7 +205,7 @@ pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 pub(crate) const LISTEN_BACKLOG: i32 = 4096;
 
-/// Calls from the admin thread that may wait for a core.
+/// Calls from the admin thread that may wait for a shard.
 pub(crate) const CONTROL_QUEUE: usize = 256;
 
 /// Jobs that may wait for a worker's disk thread: more than a log or a recovery ever has in
@@ -215,7 +215,7 @@ pub(crate) const DISK_QUEUE: usize = 256;
 /// Segments that a worker's ring has open: the last ones that were written or recovered.
 pub(crate) const RING_FILES_MAX: usize = 8;
 
-/// Files that the log of one core has open: two handles for each on its ring, those of its disk
+/// Files that the log of one shard has open: two handles for each on its ring, those of its disk
 /// thread, and some on the way from one to the other.
 pub(crate) const DISK_FILES_MAX: usize = 2 * RING_FILES_MAX + data::segments::OPEN_FILES_MAX + 5;
 
@@ -234,10 +234,10 @@ pub(crate) const HTTP_ALLOWANCE_BYTES: usize = 4 * 1024;
 /// The announced time for which an HTTP connection may be idle. Most pools and proxies close theirs earlier.
 pub(crate) const HTTP_KEEP_ALIVE: Duration = Duration::from_secs(120);
 
-/// Requests of HTTP clients that are on their way to a core. The rest of its queue is for probes and operators.
+/// Requests of HTTP clients that are on their way to a shard. The rest of its queue is for probes and operators.
 pub(crate) const HTTP_CALLS_MAX: usize = CONTROL_QUEUE / 4;
 
-/// Connections to one HTTP server that may watch keys. Each watched key has a lease that core 0 renews.
+/// Connections to one HTTP server that may watch keys. Each watched key has a lease that shard 0 renews.
 pub(crate) const WATCHERS_MAX: usize = 512;
 
 /// TLS handshakes of one address at `http_address`. A pool with one thread could not continue many more in time.
@@ -265,7 +265,7 @@ pub(crate) const RATE_SWEEP_PAUSE: Duration = Duration::from_secs(10);
 /// Time between two log lines about one address that has reached a limit.
 pub(crate) const RATE_LOG_PAUSE: Duration = Duration::from_secs(60);
 
-/// Time that a call from the admin thread to a core may take.
+/// Time that a call from the admin thread to a shard may take.
 pub(crate) const ADMIN_DEADLINE: Duration = Duration::from_secs(15);
 
 /// Time to finish client requests in flight at shutdown.

@@ -1,5 +1,5 @@
-//! The links of a core. Those that peers and native clients have dialled are found by number.
-//! Besides, the core has one link of its own to each peer, dialled when there is something to send.
+//! The links of a shard. Those that peers and native clients have dialled are found by number.
+//! Besides, the shard has one link of its own to each peer, dialled when there is something to send.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -51,7 +51,7 @@ pub(crate) struct Links {
     /// Accepted links in order of arrival, with the time. A link that has finished its handshake is
     /// removed when it comes to the front.
     strangers: RefCell<VecDeque<(u64, Duration)>>,
-    /// This core's own links, which are up or being dialled.
+    /// This shard's own links, which are up or being dialled.
     dialled: RefCell<HashMap<NodeName, Rc<PeerLink>>>,
     /// Notified when an accepted link has ended.
     gone: Notify,
@@ -66,7 +66,7 @@ pub(crate) struct Links {
     pub(crate) counts: LinkCounts,
 }
 
-/// Counters of a core's links since the start.
+/// Counters of a shard's links since the start.
 #[derive(Default)]
 pub(crate) struct LinkCounts {
     pub(crate) accepted: Cell<u64>,
@@ -81,7 +81,7 @@ pub(crate) struct LinkCounts {
     pub(crate) bytes_in: Cell<u64>,
 }
 
-/// The requests that a core has to finish before its node goes on stopping.
+/// The requests that a shard has to finish before its node goes on stopping.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Drain {
     /// Requests of DHT API clients, native clients and operators.
@@ -133,7 +133,7 @@ impl Links {
         }
     }
 
-    /// Sends frames to a peer over this core's own link, dialling it when there is none.
+    /// Sends frames to a peer over this shard's own link, dialling it when there is none.
     pub(crate) fn send(self: &Rc<Self>, to: NodeName, frames: Vec<u8>) {
         let shell = &self.shell;
         let mut dialled = self.dialled.borrow_mut();
@@ -153,7 +153,7 @@ impl Links {
             shell.warn("dialled links full", |left_out| {
                 tracing::warn!(
                     peer = %to, links_max, left_out,
-                    "this core has all the links that the limit on open files allows, so the peer counts as unreachable: raise that limit"
+                    "this shard has all the links that the limit on open files allows, so the peer counts as unreachable: raise that limit"
                 );
             });
         }
@@ -162,7 +162,7 @@ impl Links {
         }
         let machine = match Link::dial(&self.config.borrow(), Some(&to)) {
             Ok(machine) => machine
-                .with_core(shell.number)
+                .with_shard(shell.number)
                 .with_founding(shell.founding.for_link()),
             Err(error) => {
                 tracing::warn!(peer = %to, %error, "cannot dial");
@@ -176,13 +176,13 @@ impl Links {
         shell.spawn(dial::live(Rc::clone(self), to, link));
     }
 
-    /// This core's own link to a peer, which is dialled now if there is none.
+    /// This shard's own link to a peer, which is dialled now if there is none.
     fn own_link(self: &Rc<Self>, to: &NodeName) -> Option<Rc<PeerLink>> {
         self.send(to.clone(), Vec::new());
         self.dialled.borrow().get(to).cloned()
     }
 
-    /// Ends this core's own link to a peer if the network does not deliver what was sent. The peer
+    /// Ends this shard's own link to a peer if the network does not deliver what was sent. The peer
     /// has not answered for as long as `silence`. A link without a connection connects again.
     pub(crate) fn end_if_stuck(&self, peer: &NodeName, silence: Duration) {
         let shell = &self.shell;

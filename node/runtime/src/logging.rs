@@ -1,5 +1,5 @@
 //! The program's log: text, text for systemd's journal, or JSON. A separate thread writes it, so
-//! that no core waits for a disk or a terminal. Its level and its file may change while the node
+//! that no shard waits for a disk or a terminal. Its level and its file may change while the node
 //! runs. Values and secrets are never logged.
 
 mod libraries;

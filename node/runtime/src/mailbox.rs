@@ -1,12 +1,12 @@
-//! Mailboxes, through which the cores of a node send each other messages.
+//! Mailboxes, through which the shards of a node send each other messages.
 //!
-//! There is a channel for each ordered pair of cores. Mail is visible to the receiver at once, but a
+//! There is a channel for each ordered pair of shards. Mail is visible to the receiver at once, but a
 //! sleeping receiver is woken only by [`MailPort::flush`], once a turn. If too much mail waits in the
-//! channel, the sender gets further mail back. Only mail for a core that has ended is lost.
+//! channel, the sender gets further mail back. Only mail for a shard that has ended is lost.
 //!
-//! The waker of the runtime wakes a sleeping core: monoio's `sync` feature does that with an
-//! eventfd. A message and its answer between sleeping cores take 11 µs. With an eventfd of our own
-//! it would be 9 µs (`bench/benches/mailbox.rs`), but reading it would block a core in epoll mode.
+//! The waker of the runtime wakes a sleeping shard: monoio's `sync` feature does that with an
+//! eventfd. A message and its answer between sleeping shards take 11 µs. With an eventfd of our own
+//! it would be 9 µs (`bench/benches/mailbox.rs`), but reading it would block a shard in epoll mode.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -16,11 +16,11 @@ use std::task::{Context, Poll, Waker};
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 
-/// One core's access to all mailboxes. It belongs to the core's thread. Each item is the mail of
+/// One shard's access to all mailboxes. It belongs to the shard's thread. Each item is the mail of
 /// one turn.
 pub struct MailPort<M> {
-    core: u8,
-    /// The channel to each core, and whether it has got mail since the last flush.
+    shard: u8,
+    /// The channel to each shard, and whether it has got mail since the last flush.
     outboxes: Vec<(Sender<M>, Cell<bool>)>,
     inboxes: Vec<Receiver<M>>,
     /// The inbox to look into first. It changes, so that every inbox has its turn.
@@ -32,7 +32,7 @@ pub struct MailPort<M> {
     streak: Cell<usize>,
     /// The number of mails sent, each the mail of a turn.
     sent: Cell<u64>,
-    /// The number of sleeping cores that a flush has woken.
+    /// The number of sleeping shards that a flush has woken.
     wakes: Cell<u64>,
 }
 
@@ -40,7 +40,7 @@ pub struct MailPort<M> {
 #[derive(Debug)]
 pub struct Undelivered<M>(pub M);
 
-/// Whether a core's thread may be asleep, and the waker that wakes it.
+/// Whether a shard's thread may be asleep, and the waker that wakes it.
 #[derive(Default)]
 #[repr(align(128))]
 struct SleepState {
@@ -48,16 +48,16 @@ struct SleepState {
     waker: Mutex<Option<Waker>>,
 }
 
-/// The ports of a node's cores, in their order.
+/// The ports of a node's shards, in their order.
 #[must_use]
-pub fn ports<M: Send>(cores: u8) -> Vec<MailPort<M>> {
-    with_usual(cores, USUAL_MAILS)
+pub fn ports<M: Send>(shards: u8) -> Vec<MailPort<M>> {
+    with_usual(shards, USUAL_MAILS)
 }
 
-fn with_usual<M: Send>(cores: u8, usual: usize) -> Vec<MailPort<M>> {
-    let sleep_states: Arc<[SleepState]> = (0..cores).map(|_| SleepState::default()).collect();
-    let mut ports = Vec::from_iter((0..cores).map(|core| MailPort {
-        core,
+fn with_usual<M: Send>(shards: u8, usual: usize) -> Vec<MailPort<M>> {
+    let sleep_states: Arc<[SleepState]> = (0..shards).map(|_| SleepState::default()).collect();
+    let mut ports = Vec::from_iter((0..shards).map(|shard| MailPort {
+        shard,
         outboxes: Vec::new(),
         inboxes: Vec::new(),
         turn: Cell::new(0),
@@ -78,10 +78,10 @@ fn with_usual<M: Send>(cores: u8, usual: usize) -> Vec<MailPort<M>> {
 }
 
 impl<M> MailPort<M> {
-    /// Sends mail to core `to`, after all earlier mail for it. If that core sleeps, it gets the
+    /// Sends mail to shard `to`, after all earlier mail for it. If that shard sleeps, it gets the
     /// mail after [`MailPort::flush`].
     pub fn send(&self, to: u8, mail: M) -> Result<(), Undelivered<M>> {
-        assert_ne!(to, self.core, "a core does not write to itself");
+        assert_ne!(to, self.shard, "a shard does not write to itself");
         if self.outboxes[usize::from(to)].0.len() >= self.usual + BACKLOG_MAX {
             return Err(Undelivered(mail));
         }
@@ -96,7 +96,7 @@ impl<M> MailPort<M> {
         self.sent.set(self.sent.get() + 1);
     }
 
-    /// Wakes the sleeping cores that got mail since the last flush. Call this once a turn.
+    /// Wakes the sleeping shards that got mail since the last flush. Call this once a turn.
     pub fn flush(&self) {
         for ((_, is_fresh), sleep_state) in self.outboxes.iter().zip(&*self.sleep_states) {
             if is_fresh.take() && sleep_state.wake() {
@@ -105,7 +105,7 @@ impl<M> MailPort<M> {
         }
     }
 
-    /// Waits for the next mail. The sending cores take turns. After some hundred mails in a row,
+    /// Waits for the next mail. The sending shards take turns. After some hundred mails in a row,
     /// other tasks run first. The future can be dropped at any time without losing mail.
     pub async fn recv(&self) -> M {
         poll_fn(|context| self.poll_recv(context)).await
@@ -128,18 +128,18 @@ impl<M> MailPort<M> {
         Poll::Pending
     }
 
-    /// Notes that the core's thread is awake. Others need not wake it, because it looks for mail
+    /// Notes that the shard's thread is awake. Others need not wake it, because it looks for mail
     /// before it sleeps.
     pub fn stay_awake(&self) {
         self.sleep_state().is_asleep.store(false, Ordering::Relaxed);
     }
 
-    /// Notes that the core's thread may sleep from now on. If mail has arrived in the meantime,
+    /// Notes that the shard's thread may sleep from now on. If mail has arrived in the meantime,
     /// wakes the task that receives it.
     pub fn may_sleep(&self) {
         self.sleep_state().is_asleep.store(true, Ordering::Relaxed);
-        // Pairs with the fence of a core that wakes others: either this core sees the mail below, or the
-        // other one sees that this core sleeps.
+        // Pairs with the fence of a shard that wakes others: either this shard sees the mail below, or the
+        // other one sees that this shard sleeps.
         fence(Ordering::SeqCst);
         if self.inboxes.iter().any(|it| !it.is_empty()) {
             self.sleep_state().wake();
@@ -162,24 +162,24 @@ impl<M> MailPort<M> {
         Some(mail)
     }
 
-    /// The number of mails by which other cores are far behind. A waiting task is woken when one catches up.
+    /// The number of mails by which other shards are far behind. A waiting task is woken when one catches up.
     #[must_use]
     pub fn backlog(&self) -> usize {
         let waiting = self.outboxes.iter().map(|(it, _)| it.len());
         waiting.map(|it| it.saturating_sub(self.usual)).sum()
     }
 
-    /// The numbers of mails that this core has sent, and of times that it woke another core for them.
+    /// The numbers of mails that this shard has sent, and of times that it woke another shard for them.
     pub(crate) fn counts(&self) -> (u64, u64) {
         (self.sent.get(), self.wakes.get())
     }
 
     fn sleep_state(&self) -> &SleepState {
-        &self.sleep_states[usize::from(self.core)]
+        &self.sleep_states[usize::from(self.shard)]
     }
 }
 
-/// A core that has ended is not woken any more.
+/// A shard that has ended is not woken any more.
 impl<M> Drop for MailPort<M> {
     fn drop(&mut self) {
         self.stay_awake();
@@ -188,7 +188,7 @@ impl<M> Drop for MailPort<M> {
 }
 
 impl SleepState {
-    /// Wakes the core if it sleeps, and returns whether it did.
+    /// Wakes the shard if it sleeps, and returns whether it did.
     fn wake(&self) -> bool {
         fence(Ordering::SeqCst);
         let was_asleep =
@@ -208,7 +208,7 @@ impl SleepState {
 const USUAL_MAILS: usize = 1024;
 /// The most mails beyond these that wait in one channel.
 const BACKLOG_MAX: usize = 64 * 1024;
-/// Items received from one core before the next one has its turn.
+/// Items received from one shard before the next one has its turn.
 const TURN_MAILS: usize = 32;
 
 /// Items received in a row before other tasks run.
@@ -328,7 +328,7 @@ mod tests {
         assert!(port.poll_recv(&mut context).is_ready());
     }
 
-    /// Every core floods every other and counts what it gets, in order.
+    /// Every shard floods every other and counts what it gets, in order.
     #[test]
     fn nothing_is_lost_between_runtimes_that_sleep_and_wake() {
         let (done, all_done) = mpsc::channel();
@@ -349,13 +349,13 @@ mod tests {
         let mut heard = [0; 3];
         let mut hear = |(from, mail): (u8, u32)| {
             let next = &mut heard[usize::from(from)];
-            assert_eq!(mail, *next, "mail of core {from} is out of order");
+            assert_eq!(mail, *next, "mail of shard {from} is out of order");
             *next += 1;
             heard.iter().sum::<u32>() == 2 * MAILS
         };
         for mail in 0..MAILS {
-            for to in (0..3).filter(|&to| to != port.core) {
-                port.send(to, (port.core, mail)).unwrap();
+            for to in (0..3).filter(|&to| to != port.shard) {
+                port.send(to, (port.shard, mail)).unwrap();
             }
             if mail % 29 == 0 {
                 port.flush();

@@ -6,7 +6,7 @@ use files::config::{Config, Minority};
 use proto::link::LinkError;
 use tokio::sync::Notify;
 
-/// Shared by the links of all cores and the admin thread.
+/// Shared by the links of all shards and the admin thread.
 #[derive(Clone)]
 pub(crate) struct OtherMode {
     /// The change of the configuration that lets this node join a ring of the other mode.

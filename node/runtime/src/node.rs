@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use core_affinity::CoreId;
-use engine::core::{Core, CoreConfig, CoreRenewal, OPERATIONS_MAX};
+use engine::core::{Core, CoreConfig, OPERATIONS_MAX, ShardRenewal};
 use files::config::Config;
 use files::trust::Identity;
 use files::utc::wall_clock;
@@ -25,7 +25,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::timeout;
 
 use self::connections::Connections;
-use self::control::{Call, CoreReport};
+use self::control::{Call, ShardReport};
 use self::prepare::Prepared;
 use self::reload::Reloader;
 use self::start::Startup;
@@ -83,7 +83,7 @@ pub(crate) struct Node {
     pub(crate) claims: Claims,
     pub(crate) connections_max: ConnectionsMax,
     /// Sends calls to each worker.
-    pub(crate) cores: Vec<flume::Sender<Call>>,
+    pub(crate) shards: Vec<flume::Sender<Call>>,
     /// Shared with the workers: the map of the ring for clients of Redis Cluster.
     pub(crate) cluster: Arc<Cluster>,
     /// Questions of clients about the whole node.
@@ -124,9 +124,9 @@ pub(crate) struct Current {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Phase {
-    /// The cores do not answer yet, for this reason.
+    /// The shards do not answer yet, for this reason.
     Preparing(String),
-    /// The cores have been reading their logs since this moment.
+    /// The shards have been reading their logs since this moment.
     Recovering(Instant),
     Serving {
         recovery: Duration,
@@ -156,10 +156,10 @@ pub(crate) struct Started {
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum NoAnswer {
-    /// The core is stuck, or has ended.
+    /// The shard is stuck, or has ended.
     #[error("the node gave no answer within {} s", ADMIN_DEADLINE.as_secs())]
     Late,
-    /// The core does not run yet.
+    /// The shard does not run yet.
     #[error("{0}")]
     Preparing(String),
 }
@@ -171,8 +171,8 @@ impl Node {
         let config = &current.config;
         let (ready, readiness) = flume::unbounded();
         let (lost_sender, lost) = flume::bounded::<()>(1);
-        let (mut cores, mut workers, mut go) = (Vec::new(), Vec::new(), Vec::new());
-        let plans = core_plans(config)?;
+        let (mut shards, mut workers, mut go) = (Vec::new(), Vec::new(), Vec::new());
+        let plans = shard_plans(config)?;
         let (recovered_sender, recovered) = flume::unbounded();
         let mails = mailbox::ports(config.shards);
         let rate_limits = RateLimits::new(config);
@@ -190,7 +190,7 @@ impl Node {
             let (go_sender, go_receiver) = flume::bounded(1);
             let worker = Worker {
                 ports: Ports {
-                    number: plan.core.core,
+                    number: plan.core.shard,
                     mail,
                     claims: claims.clone(),
                     lent_requests: Arc::clone(&lent_requests),
@@ -218,7 +218,7 @@ impl Node {
             };
             let (ready, lost) = (ready.clone(), lost_sender.clone());
             workers.push(launch(worker, ready, go_receiver, lost)?);
-            cores.push(calls);
+            shards.push(calls);
             go.push(go_sender);
         }
         drop((ready, lost_sender, recovered_sender));
@@ -232,7 +232,7 @@ impl Node {
             rate_limits,
             claims,
             connections_max: prepared.connections_max,
-            cores,
+            shards,
             cluster,
             questions,
             phase: Mutex::new(Phase::Preparing("starting".into())),
@@ -257,19 +257,20 @@ impl Node {
         })
     }
 
-    /// Sends a call to core `core` and waits for the answer.
+    /// Sends a call to shard `shard` and waits for the answer.
     pub(crate) async fn ask<T>(
         &self,
-        core: usize,
+        shard: usize,
         call: impl FnOnce(oneshot::Sender<T>) -> Call,
     ) -> Result<T, NoAnswer> {
         if let Phase::Preparing(why) = self.phase() {
             return Err(NoAnswer::Preparing(why));
         }
         let (sender, receiver) = oneshot::channel();
-        let core = self.cores.get(core).ok_or(NoAnswer::Late)?;
+        let calls = self.shards.get(shard).ok_or(NoAnswer::Late)?;
         let exchange = async {
-            core.send_async(call(sender))
+            calls
+                .send_async(call(sender))
                 .await
                 .map_err(|_| NoAnswer::Late)?;
             receiver.await.map_err(|_| NoAnswer::Late)
@@ -279,7 +280,7 @@ impl Node {
             .unwrap_or(Err(NoAnswer::Late))
     }
 
-    /// Gives an input to the engine of core 0, which holds the ring, and returns the result.
+    /// Gives an input to the engine of shard 0, which holds the ring, and returns the result.
     pub(crate) async fn input<T: Send + 'static>(
         &self,
         input: impl FnOnce(&mut Core, Now) -> T + Send + 'static,
@@ -287,24 +288,24 @@ impl Node {
         self.run(0, |it| it.shell.input(input)).await
     }
 
-    /// Runs `work` on the thread of a core, and returns its result.
+    /// Runs `work` on the thread of a shard, and returns its result.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
-        core: usize,
+        shard: usize,
         work: impl FnOnce(&Connections) -> T + Send + 'static,
     ) -> Result<T, NoAnswer> {
         let call = |reply: oneshot::Sender<T>| Call::Run(Box::new(|it| drop(reply.send(work(it)))));
-        self.ask(core, call).await
+        self.ask(shard, call).await
     }
 
-    /// The same on all cores, one after the other.
+    /// The same on all shards, one after the other.
     pub(crate) async fn run_all<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Connections) -> T + Clone + Send + 'static,
     ) -> Result<Vec<T>, NoAnswer> {
         let mut all = Vec::new();
-        for core in 0..self.cores.len() {
-            all.push(self.run(core, work.clone()).await?);
+        for shard in 0..self.shards.len() {
+            all.push(self.run(shard, work.clone()).await?);
         }
         Ok(all)
     }
@@ -320,15 +321,15 @@ impl Node {
         self.renewed.notify_waiters();
     }
 
-    /// The report of core 0, which holds the ring.
-    pub(crate) async fn report(&self) -> Result<CoreReport, NoAnswer> {
-        self.run(0, CoreReport::of).await
+    /// The report of shard 0, which holds the ring.
+    pub(crate) async fn report(&self) -> Result<ShardReport, NoAnswer> {
+        self.run(0, ShardReport::of).await
     }
 
-    /// The reports of all cores, in their order. Of the dropped tombstones they show only those that a copy
+    /// The reports of all shards, in their order. Of the dropped tombstones they show only those that a copy
     /// may lack. The node judges these as a whole, so the first report has them all.
-    pub(crate) async fn reports(&self) -> Result<Vec<CoreReport>, NoAnswer> {
-        let mut reports = self.run_all(CoreReport::of).await?;
+    pub(crate) async fn reports(&self) -> Result<Vec<ShardReport>, NoAnswer> {
+        let mut reports = self.run_all(ShardReport::of).await?;
         let mut risky = self.risky_drops.load(Ordering::Relaxed);
         for report in &mut reports {
             report.memory.dropped_tombstones = std::mem::take(&mut risky);
@@ -363,7 +364,7 @@ fn launch(
     go: flume::Receiver<Go>,
     lost: flume::Sender<()>,
 ) -> Result<JoinHandle<()>, ServeError> {
-    let name = format!("chordite-core-{}", worker.core.core);
+    let name = format!("chordite-core-{}", worker.core.shard);
     let run = move || {
         worker.run(&ready, &go);
         drop(lost);
@@ -376,13 +377,13 @@ fn launch(
     spawned.map_err(|error| system("starting a worker thread", error))
 }
 
-struct CorePlan {
+struct ShardPlan {
     core: CoreConfig,
     cpu: Option<CoreId>,
     busy_poll: Duration,
 }
 
-fn core_plans(config: &Config) -> Result<Vec<CorePlan>, ServeError> {
+fn shard_plans(config: &Config) -> Result<Vec<ShardPlan>, ServeError> {
     let cpus = core_affinity::get_core_ids().unwrap_or_default();
     let shards = usize::from(config.shards);
     // Pin only threads that poll: a pinned thread waits whenever another one has its CPU. The node
@@ -402,7 +403,7 @@ fn core_plans(config: &Config) -> Result<Vec<CorePlan>, ServeError> {
     for index in 0..config.shards {
         let core = core_config(config, index, seed()?, seed()?);
         let cpu = cpus.get(usize::from(index)).copied().filter(|_| is_pinned);
-        plans.push(CorePlan {
+        plans.push(ShardPlan {
             core,
             cpu,
             busy_poll,
@@ -411,7 +412,7 @@ fn core_plans(config: &Config) -> Result<Vec<CorePlan>, ServeError> {
     Ok(plans)
 }
 
-fn core_memory(config: &Config) -> u64 {
+fn shard_memory(config: &Config) -> u64 {
     config.memory_max / u64::from(config.shards)
 }
 
@@ -421,22 +422,22 @@ fn booker(shards: u8) -> Booker {
     Booker::new(move |it| (ledger.lock().unwrap_or_else(PoisonError::into_inner)).book(it))
 }
 
-/// The settings that a running core takes over at a reload.
-pub(super) fn renewal(config: &Config) -> CoreRenewal {
-    CoreRenewal {
-        memory_max: core_memory(config),
+/// The settings that a running shard takes over at a reload.
+pub(super) fn renewal(config: &Config) -> ShardRenewal {
+    ShardRenewal {
+        memory_max: shard_memory(config),
         request_deadline: config.request_deadline,
         bootstrappers: config.bootstrapper.clone(),
     }
 }
 
 /// Clients can learn about `seed` from the ids of their writes, so hash tables have their own.
-fn core_config(config: &Config, core: u8, seed: u64, hash_seed: u64) -> CoreConfig {
+fn core_config(config: &Config, shard: u8, seed: u64, hash_seed: u64) -> CoreConfig {
     let params = config.ring_params();
     let node = Peer::derive(&params, &config.advertise, 0).map_or(0, |peer| peer.id().high());
     CoreConfig {
-        core,
-        cores: config.shards,
+        shard,
+        shards: config.shards,
         params: params.clone(),
         name: config.advertise.clone(),
         virtual_nodes: config.virtual_nodes,
@@ -449,8 +450,8 @@ fn core_config(config: &Config, core: u8, seed: u64, hash_seed: u64) -> CoreConf
             cluster_port: port_for_others(config),
         },
         router: router_config(config),
-        shard: ShardConfig {
-            memory_max: core_memory(config),
+        store: ShardConfig {
+            memory_max: shard_memory(config),
             tombstone_age_ms: u64::try_from(config.tombstone_age.as_millis()).unwrap_or(u64::MAX),
             seed: hash_seed,
         },
@@ -470,7 +471,7 @@ fn core_config(config: &Config, core: u8, seed: u64, hash_seed: u64) -> CoreConf
         operations_bytes_max: OPERATIONS_BYTES_MAX,
         log: config.data_dir.is_some().then_some(LogConfig {
             node,
-            shard: u16::from(core),
+            shard: u16::from(shard),
             segment_bytes: config.segment_bytes,
             sync: config.fsync,
             space_percent: config.wal_space_percent,

@@ -1,4 +1,4 @@
-//! The shell around one core: passes inputs to the core and carries out its outputs.
+//! The shell around one shard: passes inputs to the engine and carries out its outputs.
 //!
 //! A turn of the event loop handles all inputs that are ready. The first input schedules the end of
 //! the turn after the others, and there the outputs are carried out. So all frames for one peer
@@ -62,23 +62,23 @@ use crate::io::tasks::Tasks;
 use crate::io::timer::Timer;
 use crate::mode::OtherMode;
 
-/// One core and everything that its tasks share. It never leaves its thread.
+/// One shard and everything that its tasks share. It never leaves its thread.
 pub(crate) struct Shell {
     core: OwnCore,
     pub(crate) number: u8,
     clock: Clock,
-    /// A copy of the core's correction of the wall clock, for callers that have borrowed the core.
+    /// A copy of the shard's correction of the wall clock, for callers that have borrowed the engine.
     correction_ms: Cell<i64>,
     mail: MailPort<Parcel>,
     /// The mails that this turn has handled.
     mails_taken: Cell<usize>,
     pub(crate) turn: Notify,
     alarm: Alarm,
-    /// A core that does not run for longer may count as dead.
+    /// A shard that does not run for longer may count as dead.
     pause_max: Duration,
-    /// Whether the core had partners in its last turn, so that a pause matters.
+    /// Whether the engine had partners in its last turn, so that a pause matters.
     is_watched: Cell<bool>,
-    /// An idle core has a turn after this time.
+    /// An idle shard has a turn after this time.
     reach_timeout: Duration,
     pulses: Pulses,
     /// Watches the pulses while the node serves.
@@ -98,7 +98,7 @@ pub(crate) struct Shell {
     timing: RefCell<Turns>,
     /// The format that the diagnostic log has named last.
     logged_format: Cell<u8>,
-    /// The disk of the core's log; `None` without a log.
+    /// The disk of the engine's log; `None` without a log.
     pub(crate) disk: Option<Disk>,
     /// `None` unless the node has several logs.
     disk_queue: Option<QueueEntry>,
@@ -117,7 +117,7 @@ pub(crate) struct Shell {
     pub(crate) ending: Gate,
 }
 
-/// The connections of a core, which carry answers and messages. A trait, because connections need
+/// The connections of a shard, which carry answers and messages. A trait, because connections need
 /// the shell as well.
 pub(crate) trait Transport {
     /// Sends an answer or a message, or closes a link.
@@ -134,7 +134,7 @@ pub(crate) struct Ports {
     pub(crate) number: u8,
     pub(crate) mail: MailPort<Parcel>,
     pub(crate) claims: Claims,
-    /// The part of `requests_max` that the cores have borrowed.
+    /// The part of `requests_max` that the shards have borrowed.
     pub(crate) lent_requests: Arc<AtomicUsize>,
     pub(crate) pulses: Pulses,
     pub(crate) seats: Seats,
@@ -205,7 +205,7 @@ impl Shell {
         })
     }
 
-    /// Connects the core to its connections. Without them, or when they have ended, answers and
+    /// Connects the engine to its connections. Without them, or when they have ended, answers and
     /// messages are dropped.
     pub(crate) fn connect(&self, connections: Weak<dyn Transport>) {
         let _ = self.connections.set(connections);
@@ -238,7 +238,7 @@ impl Shell {
         self.notice_pause();
     }
 
-    /// Reads the wall clock if that is due. The core sees each reading before any input uses it.
+    /// Reads the wall clock if that is due. The shard sees each reading before any input uses it.
     fn check_wall(&self) {
         if self.clock.is_wall_old()
             && let Some(mut core) = self.core.try_borrow_mut()
@@ -257,7 +257,7 @@ impl Shell {
         }
     }
 
-    /// Tells the core if it did not run for too long. Other hosts may have taken it for dead, and
+    /// Tells the engine if it did not run for too long. Other hosts may have taken it for dead, and
     /// what waits in the sockets is too old.
     fn notice_pause(&self) {
         if !self.is_watched.get() {
@@ -273,13 +273,13 @@ impl Shell {
                 tracing::warn!(
                     shard,
                     ?pause,
-                    "this core did not run: it claims its keys again"
+                    "this shard did not run: it claims its keys again"
                 );
             });
         }
     }
 
-    /// Passes an input to the core. The core's outputs are carried out at the end of the turn.
+    /// Passes an input to the engine. The shard's outputs are carried out at the end of the turn.
     ///
     /// The input gets a time that is read after it was received. Leases, promises and the time limits of
     /// writes count on that, and a turn may have begun long before.
@@ -288,13 +288,13 @@ impl Shell {
             self.clock.renew();
         }
         let now = self.now();
-        let mut core = self.core.borrow_mut();
-        let result = hand(&mut core, now);
-        self.take_correction(&core);
+        let mut shard = self.core.borrow_mut();
+        let result = hand(&mut shard, now);
+        self.take_correction(&shard);
         result
     }
 
-    /// Passes an input to the core that may make a turn long.
+    /// Passes an input to the engine that may make a turn long.
     pub(crate) fn timed_input<T>(&self, cause: Cause, hand: impl FnOnce(&mut Core, Now) -> T) -> T {
         self.timed(cause, || self.input(hand)).0
     }
@@ -317,7 +317,7 @@ impl Shell {
         self.timing.borrow().lengths
     }
 
-    /// Carries out the core's outputs at once, without waiting for the end of the turn.
+    /// Carries out the engine's outputs at once, without waiting for the end of the turn.
     pub(crate) fn settle(self: &Rc<Self>) {
         let Some(entry) = &self.disk_queue else {
             return self.carry_out_all(Core::poll_effect);
@@ -329,7 +329,7 @@ impl Shell {
         entry.count(usage());
     }
 
-    /// Carries out the core's outputs in the middle of a turn, except writes to the log: all
+    /// Carries out the engine's outputs in the middle of a turn, except writes to the log: all
     /// records of a turn form one batch.
     pub(crate) fn settle_decided(self: &Rc<Self>) {
         self.carry_out_all(Core::poll_decided_effect);
@@ -350,7 +350,7 @@ impl Shell {
         }
     }
 
-    /// Tells the core when a timeout is due, and ends overdue connections, until the worker ends.
+    /// Tells the engine when a timeout is due, and ends overdue connections, until the worker ends.
     pub(crate) async fn run_alarm(self: Rc<Self>) {
         let (mut timer, mut slices) = (Timer::new(), Slices::default());
         while !self.ending.is_open() {
@@ -377,7 +377,7 @@ impl Shell {
         self.admission.ready.end();
     }
 
-    /// Passes mail of other cores to this one until the worker ends. A turn handles a limited
+    /// Passes mail of other shards to this one until the worker ends. A turn handles a limited
     /// number of mails. The rest waits until all other tasks have had their turn.
     pub(crate) async fn run_mail(self: Rc<Self>) {
         let mut slices = Slices::default();
@@ -458,12 +458,12 @@ impl Shell {
         self.clock.read_mono()
     }
 
-    /// The numbers of parcels that the core has sent, and of wakes for them.
+    /// The numbers of parcels that the engine has sent, and of wakes for them.
     pub(crate) fn mail_counts(&self) -> (u64, u64) {
         self.mail.counts()
     }
 
-    /// The number of times that the core has waited for a visitor.
+    /// The number of times that the engine has waited for a visitor.
     pub(crate) fn visit_waits(&self) -> u64 {
         self.core.waits()
     }
@@ -481,7 +481,7 @@ impl Shell {
         self.core.borrow_mut().poll_room_event()
     }
 
-    /// Whether the core takes requests of waiting clients. Requests that wait for room do not count towards
+    /// Whether the engine takes requests of waiting clients. Requests that wait for room do not count towards
     /// `requests_max`, and have to leave places for the allowances.
     pub(crate) fn has_room(&self) -> bool {
         self.core.borrow().has_room_for(OPERATIONS_MAX / 4, 0)
@@ -513,8 +513,8 @@ impl Shell {
         self.mail.may_sleep();
         self.mails_taken.set(0);
         self.admission.balance();
-        // All cores offer the same memory, each to its shard and to other nodes.
-        let offer = self.admission.spare_bytes() / (2 * self.admission.buffers.cores);
+        // All shards offer the same memory, each to its shard and to other nodes.
+        let offer = self.admission.spare_bytes() / (2 * self.admission.buffers.shards);
         self.core
             .borrow_mut()
             .offer_room(offer.min(OFFER_BYTES_MAX));
@@ -584,8 +584,8 @@ impl Shell {
         }
     }
 
-    /// Sends mail to another core, but for the reads that a visit serves. If the mailbox is full, the other core
-    /// is stuck: the requests in the mail are refused, and a message names the core.
+    /// Sends mail to another shard, but for the reads that a visit serves. If the mailbox is full, the other shard
+    /// is stuck: the requests in the mail are refused, and a message names the engine.
     fn post(&self, to: u8, mut parcel: Parcel) {
         let visit = self
             .core
@@ -610,7 +610,7 @@ impl Shell {
             tracing::error!(
                 to,
                 left_out,
-                "the mailbox of a core is full: requests were refused"
+                "the mailbox of a shard is full: requests were refused"
             );
         });
     }
@@ -625,7 +625,7 @@ impl Shell {
             // Pauses count from here on.
             self.clock.pause(self.read_clock());
         }
-        // Regular turns show the core whether it was paused, and show other threads that it runs.
+        // Regular turns show the engine whether it was paused, and show other threads that it runs.
         let regular = self.last_turn() + self.reach_timeout;
         let due = [core.poll_timeout(), self.deadlines.next()];
         let mut due = due.into_iter().flatten().fold(regular, Duration::min);
@@ -654,7 +654,7 @@ impl Shell {
                     self.settle();
                 }
             });
-            // A turn handles few frames, and all timeouts. Without a rest, long timeouts would keep the core
+            // A turn handles few frames, and all timeouts. Without a rest, long timeouts would keep the engine
             // from the answers that they wait for.
             let rest = (time * TIMEOUT_REST).min(self.pause_max / 4);
             self.alarm.rests_until.set(self.read_clock() + rest);

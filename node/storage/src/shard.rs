@@ -1,4 +1,4 @@
-//! A shard: the part of the records that one core holds, with its log.
+//! The records that one shard holds, with its log.
 //!
 //! [`Shard::apply`] is the only way in for a record, and [`Shard::read`] the only way to read one.
 //! With a log, the shard appends a record first, and stores it once the log has committed its
@@ -59,7 +59,7 @@ pub struct ShardConfig {
     pub seed: u64,
 }
 
-/// One core's part of the records.
+/// One shard's part of the records.
 pub struct Shard {
     store: Store,
     backing: Backing,

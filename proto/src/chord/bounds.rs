@@ -14,7 +14,7 @@ pub(super) const CACHED_NODES_MAX: usize = 256;
 /// How often a request of the ring is sent before its receiver counts as dead.
 pub(super) const ASK_TRIES_MAX: u8 = 3;
 
-/// Time between a broken link and the second try over a new one. It is long enough for every core
+/// Time between a broken link and the second try over a new one. It is long enough for every shard
 /// to report its own broken link, so that one event is not counted twice.
 pub(super) const RELINK_DELAY: Duration = Duration::from_millis(50);
 

@@ -347,10 +347,10 @@ impl Router {
         self.push(RouterOutput::Tell { to, message });
     }
 
-    /// Whether this router started the lookup. If another core of this node did, the result is sent
-    /// as to any other node, and the core in the lookup's id brings it to the right router.
+    /// Whether this router started the lookup. If another shard of this node did, the result is sent
+    /// as to any other node, and the shard in the lookup's id brings it to the right router.
     fn is_mine(&self, find: &FindSuccessor) -> bool {
-        find.origin.name() == &self.config.name && find.lookup.core() == self.ids.core()
+        find.origin.name() == &self.config.name && find.lookup.shard() == self.ids.shard()
     }
 
     pub(super) fn refuse(&mut self, reply: ReplyTo, code: FailureCode, why: &str) {

@@ -146,7 +146,7 @@ struct Poll {
 }
 
 impl Founding {
-    /// Polls get the core and the tag of `request`.
+    /// Polls get the shard and the tag of `request`.
     pub(super) fn new(name: NodeName, request: RequestId) -> Self {
         Self {
             name,
@@ -392,7 +392,7 @@ impl Founding {
         };
         let last = self.request;
         self.request = RequestId::of(
-            last.core(),
+            last.shard(),
             last.tag(),
             instance,
             last.sequence().wrapping_add(1),

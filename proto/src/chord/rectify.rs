@@ -163,7 +163,7 @@ mod tests {
             .vnode();
         let notify = Message::Notify(Notify { vnode, candidate });
         let reply = ReplyTo {
-            core: 0,
+            shard: 0,
             link: 0,
             request: RequestId::default(),
         };

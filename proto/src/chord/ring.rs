@@ -50,7 +50,7 @@ enum Local {
 }
 
 impl Ring {
-    /// Creates `vnodes` virtual nodes of the node `name`, which are not started yet. `core` and
+    /// Creates `vnodes` virtual nodes of the node `name`, which are not started yet. `shard` and
     /// `tag` become part of their request ids.
     ///
     /// # Panics
@@ -60,14 +60,14 @@ impl Ring {
         config: &ChordConfig,
         name: &NodeName,
         vnodes: u16,
-        core: u8,
+        shard: u8,
         tag: u8,
         seed: u64,
     ) -> Self {
         let member = |vnode: u16| {
             let me = Peer::derive(&config.params, name, vnode);
             let me = me.expect("configuration keeps virtual nodes below the ring's cap");
-            let ids = RequestIds::new(core, tag, vnode);
+            let ids = RequestIds::new(shard, tag, vnode);
             let seed = seed ^ me.id().high();
             Chord::new(config.clone(), ids, me, seed)
         };
@@ -633,7 +633,7 @@ impl Ring {
         let verdict = match local {
             Local::Request(request, message) => {
                 let reply = ReplyTo {
-                    core: 0,
+                    shard: 0,
                     link: LOCAL_LINK,
                     request: request.unwrap_or_default(),
                 };

@@ -1,4 +1,4 @@
-//! The lookups of one core: state, inputs and outputs.
+//! The lookups of one shard: state, inputs and outputs.
 //!
 //! A lookup is a *search* at its origin (`search`, `iterative`) and a chain of *hops* (`forward`).
 //! A node that takes a lookup over acknowledges it. If the acknowledgement does not arrive in time,
@@ -96,7 +96,7 @@ pub enum RouterOutput {
     },
 }
 
-/// The lookups of one core. The caller drives it like a [`super::Chord`].
+/// The lookups of one shard. The caller drives it like a [`super::Chord`].
 ///
 /// Every lookup ends by its deadline, with an owner or a failure, if `handle_timeout` is called
 /// when due.
@@ -125,7 +125,7 @@ pub struct Router {
 
 impl Router {
     /// Creates a router with an empty view. `ids` issues the ids of its lookups and requests. Their
-    /// core and tag bring answers, `Found` and `LookupFailed` back to this router.
+    /// shard and tag bring answers, `Found` and `LookupFailed` back to this router.
     ///
     /// # Panics
     /// If the ring's parameters allow no virtual node at all.
@@ -157,7 +157,7 @@ impl Router {
     /// Lets lookups converge by XOR. Call this before any input, and [`super::Ring::drop_fingers`].
     pub fn use_kademlia(&mut self, config: KademliaConfig, seed: u64) {
         let own = self.ids.issue();
-        let ids = RequestIds::new(own.core(), own.tag(), own.instance() + 1);
+        let ids = RequestIds::new(own.shard(), own.tag(), own.instance() + 1);
         self.overlay = Overlay::of(Kademlia::new(config, self.origin.clone(), ids, seed));
     }
 
@@ -186,7 +186,7 @@ impl Router {
         self.rtt.measured(node, round_trip, now.mono);
     }
 
-    /// Stretches the timeouts of hops, because this core is short of processor time. A hop that times out
+    /// Stretches the timeouts of hops, because this shard is short of processor time. A hop that times out
     /// may still arrive, so false timeouts would double the lookups at each hop of an overloaded ring.
     pub const fn set_lateness(&mut self, lateness: Duration) {
         self.lateness = lateness;

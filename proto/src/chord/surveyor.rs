@@ -32,7 +32,7 @@ pub(super) enum Purpose {
 impl Surveyor {
     /// `id` is any request id of the ring.
     pub(super) fn new(id: RequestId, members: usize) -> Self {
-        let ids = |instance| RequestIds::new(id.core(), id.tag(), instance);
+        let ids = |instance| RequestIds::new(id.shard(), id.tag(), instance);
         Self {
             proximity: Proximity::new(ids(PROBE), members),
             ids: ids(LIST),

@@ -1,4 +1,4 @@
-//! The routing view: the pointers of this node's members, which core 0 publishes to every core.
+//! The routing view: the pointers of this node's members, which shard 0 publishes to every shard.
 //!
 //! It answers two questions by binary search: whether a member of this node owns a position, and
 //! where a lookup goes next. Fingers only help with the second.
@@ -11,7 +11,7 @@ use crate::slot::SlotSet;
 
 use super::bounds::NEAR_GAPS;
 
-/// The pointers that every core uses for lookups; published by core 0.
+/// The pointers that every shard uses for lookups; published by shard 0.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct RoutingView {
     /// Grows with every change.

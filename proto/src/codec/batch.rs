@@ -1,6 +1,6 @@
-//! The requests of one turn from a gateway to one core of an owner travel as a [request batch](super::request_batch),
+//! The requests of one turn from a gateway to one shard of an owner travel as a [request batch](super::request_batch),
 //! and the answers of one turn come back in a frame of the kind [`kind::BATCH`]. Its body is a row of whole frames,
-//! which are read in place. The instance in the request id of a request batch is the number of the owner's core.
+//! which are read in place. The instance in the request id of a request batch is the number of the owner's shard.
 //!
 //! A request with the flag [`FOLLOWS`] depends on the earlier requests of its slot in the batch. The
 //! owner refuses it unless it has carried out all of these.

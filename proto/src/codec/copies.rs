@@ -45,7 +45,7 @@ pub(super) fn id_of(message: &Message<'_>, id: RequestId) -> RequestId {
         Message::CopiesResponse(Response::Overfull(_)) => OVERFULL_EXCHANGE,
         _ => return id,
     };
-    RequestId::of(id.core(), id.tag(), id.instance(), exchange)
+    RequestId::of(id.shard(), id.tag(), id.instance(), exchange)
 }
 
 /// The rank and the labels of a message, which come before the rest of its body.

@@ -1,4 +1,4 @@
-//! Decodes the messages of one core, and remembers the members and groups that it has verified.
+//! Decodes the messages of one shard, and remembers the members and groups that it has verified.
 //!
 //! Nearly all members in a message are known already. The decoder compares their names and ids where they
 //! lie in the frame, so such a message needs no parser, no hash and no allocation.

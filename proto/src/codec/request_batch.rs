@@ -1,5 +1,5 @@
-//! A *request batch* is a row of requests for one core, which share their sender and their time. It has the same
-//! bytes between the cores of a node as in a frame of the kind [`kind::REQUEST_BATCH`]. Such a frame has the
+//! A *request batch* is a row of requests for one shard, which share their sender and their time. It has the same
+//! bytes between the shards of a node as in a frame of the kind [`kind::REQUEST_BATCH`]. Such a frame has the
 //! header, the limits and the answers of a [`super::batch`].
 //!
 //! ```text

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! RoundProbe    8 round | 8 tie | 8 epoch | 1 flags
-//! RoundAnswer   the same | 1 core | 1 number of cores | a bit for each slot, up to the last one of the set
+//! RoundAnswer   the same | 1 shard | 1 number of shards | a bit for each slot, up to the last one of the set
 //! flags         1: the epoch is valid, 2: a promise is wanted or made, 4: the set follows
 //! Probes        8 round | for each slot: 2 number, 8 counter and 8 tie of the term
 //! Confirmed     8 round | any number of slots in 2 bytes each, which the receiver ignores
@@ -36,7 +36,7 @@ impl Layout<'_> for RoundAnswer {
             wants_promise: self.has_promised,
         };
         write_head(out, &head, self.slots.as_ref().map_or(0, |_| HAS_SET));
-        out.extend([self.core, self.cores]);
+        out.extend([self.shard, self.shards]);
         if let Some(slots) = &self.slots {
             slots.write_bits(out);
         }
@@ -98,17 +98,17 @@ fn read_items<'a, const N: usize>(
 
 fn read_answer(body: &[u8]) -> Option<RoundAnswer> {
     let (head, flags, rest) = read_head(body)?;
-    let (&[core, cores], bits) = rest.split_first_chunk()?;
+    let (&[shard, shards], bits) = rest.split_first_chunk()?;
     let slots = match (flags, bits) {
         (0, []) if head.epoch.is_some() => None,
         (HAS_SET, _) => Some(SlotSet::from_bits(bits)?),
         _ => return None,
     };
-    (core < cores).then_some(RoundAnswer {
+    (shard < shards).then_some(RoundAnswer {
         round: head.round,
         tie: head.tie,
-        core,
-        cores,
+        shard,
+        shards,
         epoch: head.epoch,
         slots,
         has_promised: head.wants_promise,
@@ -148,8 +148,8 @@ mod tests {
     const ANSWER: RoundAnswer = RoundAnswer {
         round: 1,
         tie: 2,
-        core: 3,
-        cores: 4,
+        shard: 3,
+        shards: 4,
         epoch: Some(0),
         slots: None,
         has_promised: true,
@@ -168,12 +168,12 @@ mod tests {
             ..ANSWER
         });
         too_long.push(1);
-        let no_such_core = body_of(&RoundAnswer { core: 4, ..ANSWER });
+        let no_such_shard = body_of(&RoundAnswer { shard: 4, ..ANSWER });
         let empty = body_of(&RoundAnswer {
             epoch: None,
             ..ANSWER
         });
-        for body in [too_long, no_such_core, empty, Vec::new()] {
+        for body in [too_long, no_such_shard, empty, Vec::new()] {
             assert!(read_answer(&body).is_none());
         }
     }

@@ -14,7 +14,7 @@ use crate::wire;
 impl Layout<'_> for Box<Summary> {
     fn write(&self, out: &mut Vec<u8>) {
         let summary = wire::Summary {
-            cores: self.cores,
+            shards: self.shards,
             refuses_writes: u8::from(self.refuses_writes),
             slots_served: self.slots_served,
             slots_unserved: self.slots_unserved,
@@ -33,7 +33,7 @@ impl Layout<'_> for Box<Summary> {
     fn read(body: &Body<'_, '_>) -> Result<Self, DecodeError> {
         let summary = body.root::<wire::ArchivedSummary<'_>>()?;
         Ok(Self::new(Summary {
-            cores: summary.cores,
+            shards: summary.shards,
             zone: zone(&summary.zone)?,
             refuses_writes: summary.refuses_writes != 0,
             slots_served: summary.slots_served.to_native(),
@@ -72,7 +72,7 @@ impl Layout<'_> for ClockReading {
 impl Layout<'_> for Doubt {
     fn write(&self, out: &mut Vec<u8>) {
         let doubt = wire::Doubt {
-            cores: self.cores,
+            shards: self.shards,
             clock: self.clock.to_byte(),
             slots: self.slots,
             without_room: self.without_room,
@@ -84,7 +84,7 @@ impl Layout<'_> for Doubt {
     fn read(body: &Body<'_, '_>) -> Result<Self, DecodeError> {
         let doubt = body.root::<wire::ArchivedDoubt<'_>>()?;
         Ok(Self {
-            cores: doubt.cores,
+            shards: doubt.shards,
             clock: code(doubt.clock)?,
             slots: doubt.slots.to_native(),
             without_room: doubt.without_room.to_native(),

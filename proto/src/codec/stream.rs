@@ -302,14 +302,14 @@ impl Layout<'_> for Evict {
     fn write(&self, out: &mut Vec<u8>) {
         let Self {
             bytes,
-            cores,
+            shards,
             is_urgent,
         } = *self;
         append(
             out,
             &wire::Evict {
                 bytes,
-                cores,
+                shards,
                 is_urgent,
             },
         );
@@ -319,7 +319,7 @@ impl Layout<'_> for Evict {
         let evict = body.fixed::<wire::ArchivedEvict>()?;
         Ok(Self {
             bytes: evict.bytes.to_native(),
-            cores: evict.cores.max(1),
+            shards: evict.shards.max(1),
             is_urgent: evict.is_urgent,
         })
     }

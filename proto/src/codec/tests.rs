@@ -204,7 +204,7 @@ fn answers() -> Vec<Message<'static>> {
 
 fn summary() -> Summary {
     Summary {
-        cores: 4,
+        shards: 4,
         zone: Zone::parse("east").unwrap(),
         refuses_writes: true,
         slots_served: 1,
@@ -254,7 +254,7 @@ fn samples() -> Vec<Message<'static>> {
         Message::Push(b"message"),
         Message::Evict(crate::message::stream::Evict {
             bytes: 7,
-            cores: 2,
+            shards: 2,
             is_urgent: true,
         }),
         Message::FindNode(Id::from_bytes([0xa5; 32])),

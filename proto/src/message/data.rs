@@ -1,4 +1,4 @@
-//! The requests of clients and their answers: the same for all protocols, between cores and between
+//! The requests of clients and their answers: the same for all protocols, between shards and between
 //! nodes.
 
 use super::{Condition, Edit, Expiry};
@@ -14,12 +14,12 @@ use crate::version::{Version, WriteId};
 use super::change::{Change, Changed};
 
 /// A request on one key. Its value is borrowed (`&[u8]`) from the receive buffer, or owned
-/// (`Vec<u8>`) if the request has to wait or moves to another core.
+/// (`Vec<u8>`) if the request has to wait or moves to another shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Request<V> {
     /// The key.
     pub key: Key,
-    /// The slot of the key; `None` until it is needed. A node that is alone and has one core never
+    /// The slot of the key; `None` until it is needed. A node that is alone and has one shard never
     /// needs it.
     pub slot: Option<Slot>,
     /// The operation on the key.

@@ -29,11 +29,11 @@ pub enum ClockState {
     Wrong,
 }
 
-/// The slots in doubt of one core, or of all cores of a node together.
+/// The slots in doubt of one shard, or of all shards of a node together.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Doubt {
-    /// The number of cores of the node.
-    pub cores: u8,
+    /// The number of shards of the node.
+    pub shards: u8,
     /// The state of the node's clock.
     pub clock: ClockState,
     /// Slots in doubt. In the answer to `AcceptLoss`: the slots that were given up.
@@ -45,7 +45,7 @@ pub struct Doubt {
 }
 
 impl Doubt {
-    /// Adds the answer of another core of the same node.
+    /// Adds the answer of another shard of the same node.
     pub fn merge(&mut self, other: Self) {
         self.slots = self.slots.saturating_add(other.slots);
         self.without_room = self.without_room.saturating_add(other.without_room);

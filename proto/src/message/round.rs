@@ -1,4 +1,4 @@
-//! Rounds: a core asks a core of a peer which slots still have its terms there, before it gives answers
+//! Rounds: a shard asks a shard of a peer which slots still have its terms there, before it gives answers
 //! for which it has written nothing.
 
 use crate::membership::Term;
@@ -9,9 +9,9 @@ use crate::slot::{Slot, SlotSet};
 pub struct RoundProbe {
     /// The sender's rounds ascend from a random number.
     pub round: u64,
-    /// The tie of the sender's terms, which names one core of one process.
+    /// The tie of the sender's terms, which names one shard of one process.
     pub tie: u64,
-    /// The epoch of the last set that the sender has got from this core.
+    /// The epoch of the last set that the sender has got from this shard.
     pub epoch: Option<u64>,
     /// Whether the sender asks for a promise. If not, it has given up those of its earlier rounds.
     pub wants_promise: bool,
@@ -24,15 +24,15 @@ pub struct RoundAnswer {
     pub round: u64,
     /// The tie of the probe.
     pub tie: u64,
-    /// The core that answers.
-    pub core: u8,
-    /// The number of cores of its node.
-    pub cores: u8,
-    /// A number that changes whenever the set does, if the core keeps one.
+    /// The shard that answers.
+    pub shard: u8,
+    /// The number of shards of its node.
+    pub shards: u8,
+    /// A number that changes whenever the set does, if the shard keeps one.
     pub epoch: Option<u64>,
     /// The slots with a membership whose highest term has the tie, unless the probe has named this epoch.
     pub slots: Option<SlotSet>,
-    /// Whether the core has made the promise.
+    /// Whether the shard has made the promise.
     pub has_promised: bool,
 }
 

@@ -1,4 +1,4 @@
-//! The messages with which a node lists or counts the keys that a core of another node serves.
+//! The messages with which a node lists or counts the keys that a shard of another node serves.
 
 use crate::id::Id;
 use crate::key::{ALL_DATABASES, Key};
@@ -38,7 +38,7 @@ impl Rank {
     }
 }
 
-/// Asks the core with the slot of `from` for its keys in `from..until`. The instance in the request
+/// Asks the shard with the slot of `from` for its keys in `from..until`. The instance in the request
 /// id is that slot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Scan {
@@ -101,7 +101,7 @@ impl ScanFilter {
 /// The answer to a [`Scan`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Page {
-    /// The core has looked at all its keys before this position. If that is `from`, it still sorts
+    /// The shard has looked at all its keys before this position. If that is `from`, it still sorts
     /// the slot, and has to be asked again.
     pub until: Rank,
     /// The slots that it serves in that range. Empty if it does not serve the first one.

@@ -26,13 +26,13 @@ pub struct Ack {
     pub is_stored: bool,
 }
 
-/// A core of a holder asks the serving host to evict values of which it has copies.
+/// A shard of a holder asks the serving host to evict values of which it has copies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Evict {
     /// The memory that it wants.
     pub bytes: u32,
-    /// The number of the holder's cores.
-    pub cores: u8,
+    /// The number of the holder's shards.
+    pub shards: u8,
     /// Whether further writes have to wait.
     pub is_urgent: bool,
 }

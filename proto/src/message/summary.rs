@@ -1,12 +1,12 @@
-//! The summary of a node for operators. Each core gives its part, and the parts are added up.
+//! The summary of a node for operators. Each shard gives its part, and the parts are added up.
 
 use crate::copy_rules::Zone;
 
-/// The state and the load of one core, or of all cores of a node together.
+/// The state and the load of one shard, or of all shards of a node together.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Summary {
-    /// The number of cores of the node.
-    pub cores: u8,
+    /// The number of shards of the node.
+    pub shards: u8,
     /// The zone of the node.
     pub zone: Zone,
     /// Whether the log refuses writes, because its disk has failed, is full or hangs.
@@ -33,7 +33,7 @@ pub struct Summary {
 }
 
 impl Summary {
-    /// Adds the summary of another core of the same node.
+    /// Adds the summary of another shard of the same node.
     #[must_use]
     pub fn plus(self, other: &Self) -> Self {
         let mut requests = self.requests;
@@ -41,7 +41,7 @@ impl Summary {
             *count = count.saturating_add(more);
         }
         Self {
-            cores: other.cores,
+            shards: other.shards,
             zone: other.zone,
             refuses_writes: self.refuses_writes || other.refuses_writes,
             slots_served: self.slots_served.saturating_add(other.slots_served),
@@ -58,7 +58,7 @@ impl Summary {
 }
 
 /// The upper bounds of the places of latencies in microseconds: from the time of a request that
-/// another core answers to the default deadline of a request.
+/// another shard answers to the default deadline of a request.
 pub const LATENCY_BOUNDS_US: [u64; 15] = [
     100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
     1_000_000, 2_500_000, 5_000_000,

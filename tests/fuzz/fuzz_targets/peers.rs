@@ -1,4 +1,4 @@
-//! Feeds arbitrary bytes to cores, as changes of the frames between them: `just fuzz peers`.
+//! Feeds arbitrary bytes to shards, as changes of the frames between them: `just fuzz peers`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! The discrete-event simulator: whole nodes of production cores with their logs, run on virtual
+//! The discrete-event simulator: whole nodes of production shards with their logs, run on virtual
 //! time under faults that a seed chooses.
 //!
 //! `World` takes the place of `runtime` around `engine::core::Core`: it simulates

@@ -1,5 +1,5 @@
 //! A simulated network of thousands of members on virtual time. Each host runs the production
-//! `Ring` and a `Router` for each of its cores. A seed reproduces a run; every step costs O(log n).
+//! `Ring` and a `Router` for each of its shards. A seed reproduces a run; every step costs O(log n).
 //!
 //! The network starts with an ideal ring ([`RingNet::placed`]). Its user makes nodes join, leave
 //! and crash, starts lookups and lets time run. The network always knows the members, and so the
@@ -54,7 +54,7 @@ pub struct Plan {
     pub direct: bool,
     /// Most arcs in an arc cache.
     pub arcs_max: usize,
-    /// One entry per core: whether its lookups are retried.
+    /// One entry per shard: whether its lookups are retried.
     pub retries: Vec<bool>,
     /// Delay of messages.
     pub delay: Delay,
@@ -68,7 +68,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Production nodes: the default configuration, on one core.
+    /// Production nodes: the default configuration, on one shard.
     #[must_use]
     pub fn production(seed: u64) -> Self {
         Self {
@@ -138,8 +138,8 @@ impl Variant {
 pub struct Ended {
     /// The number that `look` returned.
     pub ticket: u64,
-    /// The core that asked.
-    pub core: u8,
+    /// The shard that asked.
+    pub shard: u8,
     pub began: Duration,
     /// The time at which it ended.
     pub at: Duration,
@@ -222,10 +222,10 @@ impl RingNet {
         Id::digest(&[&parts[0], &parts[1]])
     }
 
-    /// `host` looks up `target` on `core`, without the arc cache. `poll_ended` returns the result
+    /// `host` looks up `target` on `shard`, without the arc cache. `poll_ended` returns the result
     /// within `patience`, unless the host ends first. Returns the number of the lookup.
-    pub fn look(&mut self, host: u32, core: u8, target: Id, patience: Duration) -> u64 {
-        self.look_by(LookupMode::Recursive, host, core, target, patience)
+    pub fn look(&mut self, host: u32, shard: u8, target: Id, patience: Duration) -> u64 {
+        self.look_by(LookupMode::Recursive, host, shard, target, patience)
     }
 
     /// Like `look`, with a lookup of this mode.
@@ -233,7 +233,7 @@ impl RingNet {
         &mut self,
         mode: LookupMode,
         host: u32,
-        core: u8,
+        shard: u8,
         target: Id,
         patience: Duration,
     ) -> u64 {
@@ -243,7 +243,7 @@ impl RingNet {
             return ticket;
         };
         // A gateway lets the cached owner confirm that it still is one.
-        let via = asker.routers[usize::from(core)]
+        let via = asker.routers[usize::from(shard)]
             .cached(&target)
             .filter(|_| mode == LookupMode::Cached)
             .map(|it| it.name().clone());
@@ -251,13 +251,13 @@ impl RingNet {
             target,
             fallback: via.is_some().then_some(began + patience),
             began,
-            core,
+            shard,
             lookup: None,
         };
         asker.waiting.insert(ticket, waiting);
 
         let deadline = began + patience / (1 + u32::from(via.is_some()));
-        let router = &mut asker.routers[usize::from(core)];
+        let router = &mut asker.routers[usize::from(shard)];
         router.lookup(ticket, target, mode, via, deadline, now);
         self.pump(host);
 

@@ -26,7 +26,7 @@ impl Homes {
             // For Redis, the bytes of the key are a name.
             Slot::of_name(key.as_bytes())
         };
-        (self.targets[usize::from(slot.number())], slot.core(shards))
+        (self.targets[usize::from(slot.number())], slot.shard(shards))
     }
 
     pub(crate) fn has_slots(&self, target: usize) -> bool {

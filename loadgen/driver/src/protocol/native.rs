@@ -101,7 +101,7 @@ impl Setup for NativeSetup {
 
     fn open_at(&self, target: &Target, shard: u8) -> Result<Box<dyn Dialect>, Fault> {
         let mut node = Native::open(self, target)?;
-        node.link = node.link.with_core(shard);
+        node.link = node.link.with_shard(shard);
         Ok(Box::new(node))
     }
 

@@ -555,7 +555,7 @@ mod tests {
         source.begin_preload(&plan, 0);
         let shards_taken = |source: &mut Source| {
             let taken = std::iter::from_fn(|| source.take(0, 0, (0, 1)));
-            Vec::from_iter(taken.map(|it| data.key(it.request.key).slot().core(2)))
+            Vec::from_iter(taken.map(|it| data.key(it.request.key).slot().shard(2)))
         };
         let own = shards_taken(&mut source);
         assert!(own.len() > 400 && !own.contains(&0));

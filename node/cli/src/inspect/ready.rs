@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use files::exit::Exit;
-use runtime::{CORES_ANSWER, NOT_STOPPING};
+use runtime::{NOT_STOPPING, SHARDS_ANSWER};
 
 use crate::admin::AdminArgs;
 use crate::failure::Failure;
@@ -85,7 +85,7 @@ fn readyz(admin: &AdminArgs, query: &str) -> Result<Response, Failure> {
 /// whose shards are late cannot tell.
 fn is_outside(answer: &Response) -> bool {
     let lacks = |check| answer.text().contains(&format!("[-] {check}"));
-    answer.status == 503 && !lacks(NOT_STOPPING) && !lacks(CORES_ANSWER)
+    answer.status == 503 && !lacks(NOT_STOPPING) && !lacks(SHARDS_ANSWER)
 }
 
 #[cfg(test)]

@@ -191,7 +191,7 @@ impl Survivors {
 }
 
 fn shard_of(slot: Slot, shards: usize) -> usize {
-    usize::from(slot.core(u8::try_from(shards).unwrap_or(u8::MAX)))
+    usize::from(slot.shard(u8::try_from(shards).unwrap_or(u8::MAX)))
 }
 
 #[cfg(test)]

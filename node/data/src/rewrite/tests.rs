@@ -141,7 +141,7 @@ fn folder(shards: u8, keys: u32) -> (TempDir, Seen) {
 
 /// The shard that has a key in a generation with `shards` shards.
 fn shard_of(key: &Key, shards: u8) -> u16 {
-    u16::from(key.slot().core(shards))
+    u16::from(key.slot().shard(shards))
 }
 
 /// The values in the generation in use, or the error with which a node would refuse to start.
@@ -558,7 +558,7 @@ fn the_last_hard_states_survive_other_shards_and_a_bad_byte() {
                 panic!("{entry:?}")
             };
             for slot in entry.slots() {
-                assert_eq!(u16::from(slot.core(3)), shard);
+                assert_eq!(u16::from(slot.shard(3)), shard);
                 found.insert(slot, entry.hard_state());
             }
             Ok(())

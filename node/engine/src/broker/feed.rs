@@ -1,8 +1,8 @@
-//! The messages of one core's subscribers: keeps their lease, puts the pushes in order, and notices if
+//! The messages of one shard's subscribers: keeps their lease, puts the pushes in order, and notices if
 //! one may be missing. The shell then closes the subscribers, so that none misses a message unawares.
 //!
 //! The broker numbers the pushes of a lease, and tells their count in each answer. So a lost push shows
-//! even if no later one comes. Each request reports how much the core has room for.
+//! even if no later one comes. Each request reports how much the shard has room for.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -40,7 +40,7 @@ struct Received {
     reported_bytes: u64,
     /// The pushes that have overtaken an earlier one, by their numbers. The window bounds them.
     early: BTreeMap<u64, Vec<u8>>,
-    /// The highest number that a broker has given, as far as this core knows.
+    /// The highest number that a broker has given, as far as this shard knows.
     pushes_known: u64,
     /// Since when the next push is due, although none has come.
     stalled_since: Option<Duration>,
@@ -52,9 +52,9 @@ impl Feed {
     /// A feed without topics. Watchers of a key read it after every doubt, so only the pushes of the
     /// [`HUB`] get numbers.
     #[must_use]
-    pub fn new(home: Key, host: NodeName, core: u8, seed: u64) -> Self {
+    pub fn new(home: Key, host: NodeName, shard: u8, seed: u64) -> Self {
         Self {
-            lease: Lease::new(home, host, core, seed),
+            lease: Lease::new(home, host, shard, seed),
             is_numbered: home == HUB,
             received: Received::default(),
             window_bytes: WINDOW_BYTES_MIN as u64,
@@ -76,7 +76,7 @@ impl Feed {
         self.lease.set(topic, count);
     }
 
-    /// Sets the window from the memory that the core has for all its clients, and returns it.
+    /// Sets the window from the memory that the shard has for all its clients, and returns it.
     pub fn fit_window(&mut self, memory_bytes: usize) -> usize {
         let bytes = (memory_bytes / 16).clamp(WINDOW_BYTES_MIN, super::BACKLOG_BYTES_MAX);
         self.window_bytes = bytes as u64;

@@ -1,4 +1,4 @@
-//! The broker's side of one lease: the topics of a core, and the count of the pushes for it.
+//! The broker's side of one lease: the topics of a shard, and the count of the pushes for it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use redis_commands::bulks::{self, Bulks};
 use super::lease::{LEASE_TIME, is_between};
 use super::{Topic, Topics};
 
-/// The host and the core that have a lease.
+/// The host and the shard that have a lease.
 pub(super) type Holder = (NodeName, u8);
 
 #[derive(Debug, Default)]
@@ -86,7 +86,7 @@ impl Granted {
     pub(super) fn set(&mut self, topic: &[u8], count: u64) -> Option<()> {
         match count {
             0 => self.topics.0.remove(topic),
-            _ if self.topics.0.len() >= 2 * Topic::PER_CORE_MAX => return None,
+            _ if self.topics.0.len() >= 2 * Topic::PER_SHARD_MAX => return None,
             count => self.topics.0.insert(Topic::from_bytes(topic), count),
         };
         Some(())

@@ -5,11 +5,11 @@
 //! of their own, so they reach no client.
 //!
 //! The *hub* is the reserved key whose owner is the broker of all channels. A *lease* here is the broker's record of the
-//! subscriptions of one core, which ends unless that core renews it. It has nothing to do with the leases of reads.
+//! subscriptions of one shard, which ends unless that shard renews it. It has nothing to do with the leases of reads.
 //!
 //! ```text
 //! part   sign, term, index, whether it is the last, then entries
-//! entry  host, core, first token, token, pushes, pushed bytes, a list of topic and count in turn
+//! entry  host, shard, first token, token, pushes, pushed bytes, a list of topic and count in turn
 //! ```
 //!
 //! A lease with many topics has an entry in each of several parts.
@@ -25,7 +25,7 @@ use replication::Tenure;
 use super::granted::{Flow, Granted, Holder};
 use super::lease::LEASE_TIME;
 
-/// The term in which this core serves the hub, and the leases that it may continue from the term before.
+/// The term in which this shard serves the hub, and the leases that it may continue from the term before.
 #[derive(Debug, Default)]
 pub(super) struct Succession {
     tenure: Option<Tenure>,
@@ -64,7 +64,7 @@ impl Succession {
         self.handover.take_if(|it| now >= it.at + LEASE_TIME);
     }
 
-    /// Ends the present term, whose `leases` this core keeps in case it serves the next one too. Returns the pushes
+    /// Ends the present term, whose `leases` this shard keeps in case it serves the next one too. Returns the pushes
     /// for the other hosts, if it does not serve now.
     pub(super) fn change_term(
         &mut self,
@@ -127,7 +127,7 @@ impl Handover {
     /// The pushes for the next broker. Holders that count no pushes begin anew there instead.
     fn parts(&self) -> Vec<Vec<u8>> {
         let mut bodies = Vec::<Vec<u8>>::new();
-        for ((host, core), lease) in &self.leases {
+        for ((host, shard), lease) in &self.leases {
             let Some(flow) = lease.flow.as_ref() else {
                 continue;
             };
@@ -143,7 +143,7 @@ impl Handover {
                     bodies.push(Vec::new());
                 }
                 let body = bodies.last_mut().expect("there is one now");
-                bulks::extend(body, [host.as_str().as_bytes(), &[*core]]);
+                bulks::extend(body, [host.as_str().as_bytes(), &[*shard]]);
                 bulks::extend(body, numbers.iter().map(|it| &it[..]).chain([&topics[..]]));
             }
         }

@@ -1,4 +1,4 @@
-//! A core's side of its lease at one broker. It sends only the changes, one request at a time. A
+//! A shard's side of its lease at one broker. It sends only the changes, one request at a time. A
 //! broker that lacks the last token refuses them, and then gets all topics.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,12 +17,12 @@ pub const RENEWAL: Duration = Duration::from_millis(200);
 /// A broker ends a lease that is not renewed for so long.
 pub(super) const LEASE_TIME: Duration = Duration::from_secs(5);
 
-/// The topics of one core at one broker.
+/// The topics of one shard at one broker.
 #[derive(Debug)]
 pub struct Lease {
     home: Key,
     host: NodeName,
-    core: u8,
+    shard: u8,
     /// The number of subscribers of each topic, and the changes that the broker may not know.
     counts: BTreeMap<Topic, u64>,
     unsent: BTreeMap<Topic, u64>,
@@ -38,11 +38,11 @@ pub struct Lease {
 impl Lease {
     /// A lease without topics at the server of `home`. `seed` differs from that of earlier leases.
     #[must_use]
-    pub const fn new(home: Key, host: NodeName, core: u8, seed: u64) -> Self {
+    pub const fn new(home: Key, host: NodeName, shard: u8, seed: u64) -> Self {
         Self {
             home,
             host,
-            core,
+            shard,
             counts: BTreeMap::new(),
             unsent: BTreeMap::new(),
             removed: BTreeSet::new(),
@@ -100,7 +100,7 @@ impl Lease {
         let mut call = bulks::pack([
             b"lease",
             self.host.as_str().as_bytes(),
-            &[self.core],
+            &[self.shard],
             &self.token.to_le_bytes(),
             &self.last_token.to_le_bytes(),
         ]);

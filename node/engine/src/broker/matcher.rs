@@ -1,4 +1,4 @@
-//! Bounds the broker's work on patterns: for one call, and as a share of the core's time.
+//! Bounds the broker's work on patterns: for one call, and as a share of the shard's time.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::scan::glob;
 
 #[derive(Debug, Default)]
 pub(super) struct Matcher {
-    /// Each search moves this on by more than its time, so that other work has its share of the core.
+    /// Each search moves this on by more than its time, so that other work has its share of the shard.
     busy_until: Duration,
 }
 

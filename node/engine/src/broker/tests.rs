@@ -1,4 +1,4 @@
-//! A broker and the feed of one core, without a network between them.
+//! A broker and the feed of one shard, without a network between them.
 
 use proto::membership::Term;
 use proto::message::{Action, Answer};
@@ -174,7 +174,7 @@ fn additions_do_not_overtake_removals() {
     let mut rig = Rig::new();
     for changes in [&[("z", 1)][..], &[("z", 0), ("a", 1)]] {
         for (prefix, count) in changes {
-            for number in 0..Topic::PER_CORE_MAX {
+            for number in 0..Topic::PER_SHARD_MAX {
                 rig.feed.set(&channel(&format!("{prefix}{number}")), *count);
             }
         }

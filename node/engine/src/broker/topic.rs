@@ -20,8 +20,8 @@ impl Topic {
     pub const PATTERN: u8 = b'p';
     /// The sign of a channel of SSUBSCRIBE.
     pub const SHARD: u8 = b's';
-    /// The most topics of one client. A broker takes twice as many from each core.
-    pub const PER_CORE_MAX: usize = 100_000;
+    /// The most topics of one client. A broker takes twice as many from each shard.
+    pub const PER_SHARD_MAX: usize = 100_000;
 
     /// A topic, or the error for a name that is too long.
     pub fn new(sign: u8, name: &[u8]) -> Result<Self, String> {

@@ -1,7 +1,7 @@
 //! The time by which a node stamps and expires: the wall clock of its host while that agrees with
 //! the ring, and otherwise the ring's time, counted on by the host's uptime.
 //!
-//! Core 0 asks a few peers for their clocks, and mails its [`Verdict`] to the other cores. Each core
+//! Shard 0 asks a few peers for their clocks, and mails its [`Verdict`] to the other shards. Each shard
 //! notices a jump by itself. The ring's time is the first of these that exists:
 //!
 //! 1. For a node that starts: the time of a peer that has compared.
@@ -26,10 +26,10 @@ use proto::time::Now;
 
 use self::votes::{Vote, Votes};
 
-/// The clock of one core. It does nothing before its first reading.
+/// The clock of one shard. It does nothing before its first reading.
 #[derive(Debug, Default)]
 pub struct RingClock {
-    /// Whether this core asks the peers and decides for its node.
+    /// Whether this shard asks the peers and decides for its node.
     is_deciding: bool,
     /// The offset of the host's wall clock at the last reading.
     host: Option<i64>,
@@ -46,7 +46,7 @@ pub struct RingClock {
     next_poll: Option<Duration>,
 }
 
-/// The time of a node, as core 0 has decided it.
+/// The time of a node, as shard 0 has decided it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Verdict {
     state: ClockState,
@@ -68,7 +68,7 @@ impl RingClock {
         self.correction_ms
     }
 
-    /// The time for the core's inputs at this time of the host's clocks.
+    /// The time for the shard's inputs at this time of the host's clocks.
     #[must_use]
     pub const fn corrected(&self, host: Now) -> Now {
         host.shifted(self.correction_ms)
@@ -176,7 +176,7 @@ impl RingClock {
         Some((self.votes.poll_ask()?, self.uptime_ms(now) as u32))
     }
 
-    /// The verdict, if the other cores need it.
+    /// The verdict, if the other shards need it.
     pub(crate) fn poll_verdict(&mut self) -> Option<Verdict> {
         let Verdict { state, offset } = self.verdict;
         let is_known = |it: Verdict| it.state == state && it.offset.abs_diff(offset) < DRIFT_MS;
@@ -305,7 +305,7 @@ fn signed(ms: u64) -> i64 {
 
 /// Clocks that differ by more disagree.
 const TOLERANCE_MS: u64 = 2_000;
-/// The other cores get a new verdict when the time has moved by so much.
+/// The other shards get a new verdict when the time has moved by so much.
 const DRIFT_MS: u64 = 50;
 /// The time between two questions to a peer.
 const POLL_INTERVAL: Duration = Duration::from_millis(1_500);

@@ -1,10 +1,10 @@
-//! The level of one format as a core knows it, and the levels of its peers.
+//! The level of one format as a shard knows it, and the levels of its peers.
 //!
-//! A core tells its level on each link that it has dialled, and to all peers and cores when the
+//! A shard tells its level on each link that it has dialled, and to all peers and shards when the
 //! level rises.
 //!
 //! After any call that takes `&mut self`, call `FormatLevels::poll_output` until it returns
-//! `None`, before any other output of the core.
+//! `None`, before any other output of the shard.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -34,7 +34,7 @@ struct PeerLevel {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum LevelOutput {
-    /// Store the level, and tell the other cores.
+    /// Store the level, and tell the other shards.
     Risen(FormatLevel),
     /// Tell a peer the level, and pass its answer to [`FormatLevels::handle_answer`].
     Ask(NodeName),
@@ -111,7 +111,7 @@ impl FormatLevels {
         }
     }
 
-    /// A path to a peer is up that this core has dialled. Only that surely leads to the node, because `chordite doctor`
+    /// A path to a peer is up that this shard has dialled. Only that surely leads to the node, because `chordite doctor`
     /// dials with its name too.
     pub(crate) fn handle_link(&mut self, host: &NodeName) {
         self.peer(host).is_lost = false;

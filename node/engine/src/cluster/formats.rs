@@ -6,7 +6,7 @@
 //! moment at which it keeps memberships.
 //!
 //! After any call that takes `&mut self`, read [`Formats::capabilities`], and call
-//! [`Formats::poll_output`] until it returns `None`, before any other output of the core.
+//! [`Formats::poll_output`] until it returns `None`, before any other output of the shard.
 
 use proto::doubt::DoubtRules;
 use proto::key::DATABASES;

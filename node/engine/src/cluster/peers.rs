@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Every answer of a peer shows that it is alive, so a quiet ring sends nothing extra. A peer that
-//! owes an answer gets a ping. If it stays silent or refuses the dial, the core asks other hosts to
+//! owes an answer gets a ping. If it stays silent or refuses the dial, the shard asks other hosts to
 //! try it. A *witness* that reaches the peer carries the frames for it from then on, in a tunnel.
 //! Without a witness the peer is down: frames for it fail at once, and only pings go there.
 //!
@@ -30,7 +30,7 @@ pub use self::peer::PeerState;
 use self::peer::{Fading, Peer};
 pub(crate) use self::peer::{Path, Via};
 
-/// The peers of one core.
+/// The peers of one shard.
 #[derive(Debug)]
 pub struct Peers {
     name: NodeName,
@@ -40,7 +40,7 @@ pub struct Peers {
     table: BTreeMap<NodeName, Peer>,
     /// The hosts around this one in the ring.
     neighbours: Vec<NodeName>,
-    /// The lateness of this core's own timers, which stretches all timeouts.
+    /// The lateness of this shard's own timers, which stretches all timeouts.
     lateness: Fading,
     tick_at: Option<Duration>,
     /// The last answer, which spares the others of its turn the search in the table.
@@ -60,13 +60,13 @@ pub struct Peers {
 
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) enum PeersOutput {
-    /// Send a ping over this core's own link, whatever the path is.
+    /// Send a ping over this shard's own link, whatever the path is.
     Ping(NodeName),
     PingVia(NodeName),
-    /// Send a rumour over this core's own link.
+    /// Send a rumour over this shard's own link.
     Tell(NodeName, Rumour),
     Answer(ReplyTo, Rumour),
-    TellCores(Rumour),
+    TellShards(Rumour),
     Open(NodeName, Via),
     /// Do not wait for the kernel to send again what it could not deliver to a peer for so long.
     Unstick(NodeName, Duration),
@@ -126,13 +126,13 @@ impl Peers {
         }
     }
 
-    /// The peers that this core has a link to or has tried lately.
+    /// The peers that this shard has a link to or has tried lately.
     pub fn states(&self) -> impl Iterator<Item = (&NodeName, PeerState)> {
         let tried = self.table.iter().filter(|(_, it)| !it.is_dormant());
         tried.map(|(host, peer)| (host, peer.state()))
     }
 
-    /// How often this core has declared a peer down that had answered before.
+    /// How often this shard has declared a peer down that had answered before.
     #[must_use]
     pub const fn given_up(&self) -> u64 {
         self.given_up
@@ -144,7 +144,7 @@ impl Peers {
         self.verdicts
     }
 
-    /// A score of how late this core's timers were in the last seconds. It is zero on a healthy host.
+    /// A score of how late this shard's timers were in the last seconds. It is zero on a healthy host.
     #[must_use]
     pub fn lateness(&self, now: Duration) -> Duration {
         self.lateness.get(now)
@@ -158,7 +158,7 @@ impl Peers {
         self.table.get(host).is_some_and(|it| it.via().is_some())
     }
 
-    /// Whether this core's own link to a peer is in use.
+    /// Whether this shard's own link to a peer is in use.
     pub(crate) fn is_linked(&self, host: &NodeName) -> bool {
         self.table.get(host).is_some_and(Peer::is_linked)
     }
@@ -197,7 +197,7 @@ impl Peers {
             (peer.features, peer.is_refused) = (Some(features), false);
         } else if self.retry(host, now) {
             // A host that has started again needs the answers of all others to find its place.
-            self.tell_cores(host, Finding::Reached(features));
+            self.tell_shards(host, Finding::Reached(features));
             self.tell_witnesses(host, Finding::Reached(features));
         }
     }
@@ -212,7 +212,7 @@ impl Peers {
             .is_some_and(|it| round_trip < limit(it))
     }
 
-    /// A peer has answered on this core's own link. Returns false if that link is not its path.
+    /// A peer has answered on this shard's own link. Returns false if that link is not its path.
     #[inline]
     pub(crate) fn handle_answer(
         &mut self,
@@ -262,7 +262,7 @@ impl Peers {
                 .is_some_and(|it| it.knocked_at.is_some_and(is_over))
     }
 
-    /// Whether another host or core has just reached a peer, so that this core's own attempt may still succeed.
+    /// Whether another host or shard has just reached a peer, so that this shard's own attempt may still succeed.
     pub(crate) fn is_returning(&self, host: &NodeName, now: Duration) -> bool {
         let reported_at = self.table.get(host).and_then(|it| it.reported_at);
         reported_at.is_some_and(|at| now < at + self.reach_timeout + self.slack(now))
@@ -275,7 +275,7 @@ impl Peers {
             .is_some_and(|it| it.knocked_at.is_some())
     }
 
-    /// The time by which this core's lateness and the slowest peer stretch the deadlines of progress.
+    /// The time by which this shard's lateness and the slowest peer stretch the deadlines of progress.
     pub(crate) fn slack(&self, now: Duration) -> Duration {
         let slowest = self.table.values().map(|it| it.round_trip.get(now)).max();
         self.lateness.get(now) + slowest.unwrap_or_default()
@@ -293,7 +293,7 @@ impl Peers {
         Some((host.clone(), is_path))
     }
 
-    /// This core's own link to a peer broke, if it `was_up`, or could not be made.
+    /// This shard's own link to a peer broke, if it `was_up`, or could not be made.
     pub(crate) fn handle_unreachable(&mut self, host: &NodeName, was_up: bool, now: Duration) {
         self.heard = None;
         let is_neighbour = self.neighbours.contains(host);
@@ -347,7 +347,7 @@ impl Peers {
     /// A peer has opened a tunnel to this host, so the links in the other direction are in question.
     pub(crate) fn handle_tunnel(&mut self, origin: &NodeName, now: Duration) {
         let (host, finding) = (origin.clone(), Finding::Unreached);
-        self.tell_cores(origin, finding);
+        self.tell_shards(origin, finding);
         self.handle_rumour(origin, None, Rumour { host, finding }, now);
     }
 
@@ -355,7 +355,7 @@ impl Peers {
         self.close(|it| it == via, now);
     }
 
-    /// Handles the rumour of another host, which waits for an answer at `reply`, or of another core.
+    /// Handles the rumour of another host, which waits for an answer at `reply`, or of another shard.
     pub(crate) fn handle_rumour(
         &mut self,
         from: &NodeName,
@@ -375,7 +375,7 @@ impl Peers {
                 return;
             }
             self.outputs
-                .push_back(PeersOutput::TellCores(rumour.clone()));
+                .push_back(PeersOutput::TellShards(rumour.clone()));
         }
         let Rumour { host, finding } = rumour;
         if is_notice {
@@ -562,7 +562,7 @@ impl Peers {
         }
         if is_back {
             self.notice_at = now + self.reach_timeout * 2;
-            self.tell_cores(&host, Finding::Reached(features));
+            self.tell_shards(&host, Finding::Reached(features));
             // The hosts behind a partition come back together.
             let down = self.table.iter().filter(|(_, it)| it.path == Path::Down);
             for other in Vec::from_iter(down.map(|(it, _)| it.clone())) {
@@ -671,10 +671,10 @@ impl Peers {
         }
     }
 
-    fn tell_cores(&mut self, host: &NodeName, finding: Finding) {
+    fn tell_shards(&mut self, host: &NodeName, finding: Finding) {
         let host = host.clone();
         self.outputs
-            .push_back(PeersOutput::TellCores(Rumour { host, finding }));
+            .push_back(PeersOutput::TellShards(Rumour { host, finding }));
     }
 }
 
@@ -682,7 +682,7 @@ impl Peers {
 const PING_PART: u32 = 5;
 /// Timers are this late on a healthy host too.
 const TIMER_SLACK: Duration = Duration::from_millis(10);
-/// The most hosts that wait for this core's finding about one peer.
+/// The most hosts that wait for this shard's finding about one peer.
 const ASKERS_MAX: usize = 1_024;
 /// Beyond this number, a new peer replaces the idle one that was used longest ago.
 const PEERS_MAX: usize = 4_096;

@@ -28,7 +28,7 @@ use self::membership::is_in_ring;
 pub use self::missing::Fault;
 use self::missing::{Missing, PROBE_INTERVAL, PROBES_MAX};
 
-/// The roster of a node. Core 0 has it.
+/// The roster of a node. Shard 0 has it.
 #[derive(Debug)]
 pub struct Roster {
     name: NodeName,
@@ -56,7 +56,7 @@ pub(crate) enum RosterOutput {
     Probe(NodeName),
     /// Send [`Roster::report`] to a host, and pass its answer to [`Roster::handle_answer`].
     Report(NodeName),
-    /// Tell the copies of all cores that these hosts, and no others, are gone for good.
+    /// Tell the copies of all shards that these hosts, and no others, are gone for good.
     Gone(BTreeSet<NodeName>),
 }
 
@@ -192,7 +192,7 @@ impl Roster {
         self.note_gone(host, now.wall_ms.max(since_ms.unwrap_or(0)));
     }
 
-    /// Takes the state of the whole node, which no single core knows.
+    /// Takes the state of the whole node, which no single shard knows.
     pub fn handle_vitals(&mut self, vitals: Vitals, is_in_doubt: bool, now: Now) {
         (self.vitals, self.is_in_doubt) = (vitals, is_in_doubt);
         self.plan(now);
@@ -211,7 +211,7 @@ impl Roster {
         self.unreached_by.take_if(|(by, _)| by == host);
     }
 
-    /// A link that this core has dialled is up.
+    /// A link that this shard has dialled is up.
     pub(crate) fn handle_link(&mut self, host: &NodeName) {
         self.reports.insert(host.clone(), None);
     }
@@ -279,7 +279,7 @@ impl Roster {
         }
     }
 
-    /// This core has dialled a bootstrapper, which should be a member since it runs.
+    /// This shard has dialled a bootstrapper, which should be a member since it runs.
     pub(crate) fn handle_bootstrapper(&mut self, host: &NodeName, now: Now) {
         if !self.is_gone(host)
             && !self.remembered.members.contains_key(host)

@@ -1,5 +1,5 @@
-//! The one way of a request on a key into a core. Requests of servers and native clients come in batches, and those of
-//! peers and other cores in request batches. The owner names the [`Way`] of each, and the core follows it.
+//! The one way of a request on a key into a shard. Requests of servers and native clients come in batches, and those of
+//! peers and other shards in request batches. The owner names the [`Way`] of each, and the shard follows it.
 
 use std::iter;
 
@@ -98,7 +98,7 @@ impl Core {
             .query_local(located, key, query, now)
     }
 
-    /// Handles a client's request to one of this core's own servers (DHT API or admin), which gets
+    /// Handles a client's request to one of this shard's own servers (DHT API or admin), which gets
     /// an answer in `Effect::Answers`. Returns the part of the system that has the request now.
     #[inline(always)]
     pub fn handle_request(
@@ -153,8 +153,8 @@ impl Core {
     }
 
     const fn front(&self, ticket: Ticket) -> Asker {
-        let core = self.config.core;
-        Asker::Front { core, ticket }
+        let shard = self.config.shard;
+        Asker::Front { shard, ticket }
     }
 
     #[inline]
@@ -369,7 +369,7 @@ impl Core {
         match way {
             Way::Serve(_) if request.is_call() => self.serve_call(terms, request),
             Way::Serve(probe) => self.serve(terms, request, probe, at_once),
-            Way::Mail(core) => self.mail_to_core(core, terms, request),
+            Way::Mail(shard) => self.mail_to_shard(shard, terms, request),
             Way::Forward => {
                 self.steer_gateway(|it, cx| it.handle_request(&terms.asker, request, cx));
                 Taker::Elsewhere
@@ -509,7 +509,7 @@ impl Core {
     /// before it told the length.
     fn lacked_by_call(&self, terms: &Terms, mut request: Request<&[u8]>) -> Option<usize> {
         let is_own = request.is_call()
-            && self.owner.core_of(&mut request) == self.config.core
+            && self.owner.shard_of(&mut request) == self.config.shard
             && self.owner.takes(&mut request);
         is_own.then(|| self.owner.lacked_room(&terms.asker, &request, self.now))?
     }

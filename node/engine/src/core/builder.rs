@@ -1,4 +1,4 @@
-//! Makes a core with all its settings, for the node, the simulator and the benchmarks.
+//! Makes a shard with all its settings, for the node, the simulator and the benchmarks.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::owner::room::SHORT_ANSWER_BYTES;
 use crate::request::{StringReaders, Ticket};
 use proto::message::level::Format;
 
-/// The settings of a core. Name those that differ from [`Builder::new`], and call [`Builder::build`].
+/// The settings of a shard. Name those that differ from [`Builder::new`], and call [`Builder::build`].
 pub struct Builder {
     /// The settings that have no default.
     pub config: CoreConfig,
@@ -26,7 +26,7 @@ pub struct Builder {
     pub kademlia: Option<KademliaConfig>,
     /// Chooses fingers or contacts by their round trips.
     pub has_proximity: bool,
-    /// Makes the core a cache.
+    /// Makes the shard a cache.
     pub eviction: Eviction,
     /// Limits scripts by their processor time instead of by their steps.
     pub stopwatch: Option<Stopwatch>,
@@ -44,7 +44,7 @@ pub struct Builder {
     pub doubt_rules: DoubtRules,
     /// Lets commands that can only read skip the confirmation by a majority.
     pub has_local_reads: bool,
-    /// The part that the core takes in leases.
+    /// The part that the shard takes in leases.
     pub leases: Leases,
     /// The log may lack writes that this host has acknowledged, so its copies count for no majority
     /// until they are mirrored. Set this at each start until [`Core::has_distrusted`] is true.
@@ -53,7 +53,7 @@ pub struct Builder {
     pub founding_rule: Option<FoundingRule>,
     /// The number of other hosts that the successor lists should have.
     pub hosts_wanted: Option<usize>,
-    /// Lets the replicas of a busy core take turns.
+    /// Lets the replicas of a busy shard take turns.
     pub staggers_frames: bool,
 }
 
@@ -61,7 +61,7 @@ pub struct Builder {
 /// the input was received.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Leases {
-    /// The core makes no promises.
+    /// The shard makes no promises.
     Off,
     /// It makes promises to other owners.
     Granted,
@@ -83,7 +83,7 @@ pub struct StoredLevels {
 }
 
 impl Builder {
-    /// The settings of a new core in a ring with an authority and `minority = serve`.
+    /// The settings of a new shard in a ring with an authority and `minority = serve`.
     #[must_use]
     pub fn new(config: CoreConfig) -> Self {
         Self {
@@ -109,7 +109,7 @@ impl Builder {
         }
     }
 
-    /// Makes a core that has not started yet.
+    /// Makes a shard that has not started yet.
     #[must_use]
     pub fn build(self) -> Core {
         let (mut core, stored) = (Core::new(self.config), self.stored);
@@ -165,7 +165,7 @@ impl Core {
 
     fn set_routing(&mut self, kademlia: Option<KademliaConfig>, has_proximity: bool) {
         if let Some(config) = kademlia {
-            let seed = !self.config.seed ^ u64::from(self.config.core);
+            let seed = !self.config.seed ^ u64::from(self.config.shard);
             self.router.use_kademlia(config, seed);
             self.ring.iter_mut().for_each(|it| it.drop_fingers());
         }
@@ -197,7 +197,7 @@ mod tests {
 
     /// Otherwise the Redis port would split an MSET into single writes right after a restart.
     #[test]
-    fn a_restarted_core_knows_the_protocol_of_its_ring_before_any_input() {
+    fn a_restarted_shard_knows_the_protocol_of_its_ring_before_any_input() {
         let mut builder = Builder::new(config(0, 0, 1, &[]));
         builder.doubt_rules.needs_majority = true;
         (builder.stored.names, builder.stored.ranks) =

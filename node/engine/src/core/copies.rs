@@ -81,7 +81,7 @@ impl Core {
     }
 
     /// Handles a request of another host. A host that catches up, or whose claim is refused, forwards its
-    /// clients' requests, and these may arrive on any core.
+    /// clients' requests, and these may arrive on any shard.
     pub(super) fn take_copy_request(&mut self, from: &NodeName, reply: ReplyTo, request: Request) {
         let slot = Slot::new(reply.request.instance());
         let is_catching_up = match request {
@@ -99,7 +99,7 @@ impl Core {
     }
 
     pub(super) fn send_about_copies(&mut self, output: Output) {
-        let id = |slot: u16, exchange| RequestId::of(self.config.core, TAG_COPIES, slot, exchange);
+        let id = |slot: u16, exchange| RequestId::of(self.config.shard, TAG_COPIES, slot, exchange);
         match output {
             Output::Request {
                 to,
@@ -117,10 +117,10 @@ impl Core {
                 self.outbox.note_slot();
                 self.outbox.reply(to, &response);
             }
-            // The slot with the number of a core is on that core.
-            Output::Append { to, core, frame } => self
+            // The slot with the number of a shard is on that shard.
+            Output::Append { to, shard, frame } => self
                 .outbox
-                .send_frame(to, frame.finish(id(core.into(), NO_EXCHANGE))),
+                .send_frame(to, frame.finish(id(shard.into(), NO_EXCHANGE))),
             Output::Ack { to, ack } => self.outbox.reply(to, &Message::Ack(ack)),
             Output::Leaving { to } => self.outbox.send(&to, id(0, 0), &Message::Leaving),
             Output::Unknown { .. } | Output::SetAside { .. } | Output::Drop { .. } => {
@@ -136,11 +136,11 @@ impl Core {
         }
         let replica = &mut self.owner.without_effects().replica;
         replica.begin_round(|host| self.outbox.has_frames_to(host));
-        let id = |slot| RequestId::of(self.config.core, TAG_COPIES, slot, NO_EXCHANGE);
+        let id = |slot| RequestId::of(self.config.shard, TAG_COPIES, slot, NO_EXCHANGE);
         while let Some((to, question)) = replica.poll_question() {
             let (slot, message) = match question {
-                // The slot with the number of a core is on that core.
-                Question::Round(core, probe) => (core.into(), Message::RoundProbe(probe)),
+                // The slot with the number of a shard is on that shard.
+                Question::Round(shard, probe) => (shard.into(), Message::RoundProbe(probe)),
                 Question::Slots(probes) => (probes.slots[0].0.number(), Message::Probes(probes)),
             };
             self.outbox.send(to, id(slot), &message);

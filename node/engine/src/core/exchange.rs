@@ -1,4 +1,4 @@
-//! Passes the outputs of a core's machines to each other and to the outbox.
+//! Passes the outputs of a shard's machines to each other and to the outbox.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -76,7 +76,7 @@ impl Core {
         while let Some((to, slot, evict)) = self.owner.evictor.demands.pop() {
             self.outbox.send(
                 &to,
-                RequestId::of(self.config.core, TAG_COPIES, slot.number(), 0),
+                RequestId::of(self.config.shard, TAG_COPIES, slot.number(), 0),
                 &Message::Evict(evict),
             );
         }
@@ -112,7 +112,7 @@ impl Core {
         self.settle();
     }
 
-    /// Takes a push that has come from another core or host.
+    /// Takes a push that has come from another shard or host.
     pub(super) fn take_push(&mut self, push: Vec<u8>) {
         if !self.owner.broker.handle_push(&push, self.now.mono) {
             self.outbox.push(Effect::Push(push));
@@ -122,22 +122,22 @@ impl Core {
     #[cold]
     fn drain_broker(&mut self) {
         self.owner.note_tenure(self.now);
-        while let Some((host, core, push)) = self.owner.broker.poll_push() {
+        while let Some((host, shard, push)) = self.owner.broker.poll_push() {
             if host != self.config.name {
                 self.outbox.send(
                     &host,
-                    RequestId::of(self.config.core, 0, core.into(), 0),
+                    RequestId::of(self.config.shard, 0, shard.into(), 0),
                     &Message::Push(&push),
                 );
-            } else if core == self.config.core {
+            } else if shard == self.config.shard {
                 self.outbox.push(Effect::Push(push));
-            } else if core < self.config.cores {
-                self.outbox.mail(core, Mail::Push(push));
+            } else if shard < self.config.shards {
+                self.outbox.mail(shard, Mail::Push(push));
             }
         }
     }
 
-    /// Passes on another core's answer to a request of this one.
+    /// Passes on another shard's answer to a request of this one.
     pub(super) fn pass_answer(&mut self, asker: Asker, answer: &Answer<&[u8]>) {
         self.end_handed_over(asker);
         self.outbox.answer(asker, answer);
@@ -149,18 +149,18 @@ impl Core {
         self.handed_over.1 -= usize::from(!asker.is_batched());
     }
 
-    /// Tells the core from which a read came that the answer has to wait for the disk.
+    /// Tells the shard from which a read came that the answer has to wait for the disk.
     pub(super) fn tell_later(&mut self, asker: Asker, request: &Request<&[u8]>) {
-        if let Asker::Front { core, ticket } = asker
-            && core != self.config.core
+        if let Asker::Front { shard, ticket } = asker
+            && shard != self.config.shard
             && !request.is_write()
             && !self.confirms_reads()
         {
-            self.outbox.mail(core, Mail::Later(ticket));
+            self.outbox.mail(shard, Mail::Later(ticket));
         }
     }
 
-    /// Passes on the ring's outputs, and the routing view that core 0 makes for all cores.
+    /// Passes on the ring's outputs, and the routing view that shard 0 makes for all shards.
     #[cold]
     fn drain_ring(&mut self) -> bool {
         let Some(ring) = self.ring.as_mut().filter(|ring| ring.is_changed()) else {
@@ -246,7 +246,7 @@ impl Core {
         while let Some(roster) = &mut self.roster
             && let Some(output) = roster.poll_output()
         {
-            let id = RequestId::of(self.config.core, TAG_ROSTER, 0, 0);
+            let id = RequestId::of(self.config.shard, TAG_ROSTER, 0, 0);
             match output {
                 RosterOutput::Probe(host) => {
                     self.outbox.send(
@@ -317,10 +317,10 @@ impl Core {
                 } => self.outbox.send(&to, request, &message),
                 RouterOutput::Tell { to, message } if to == self.config.name => {
                     let (home, mail) =
-                        (lookup_of(&message).core(), Mail::LookupEnd(message.into()));
-                    if home == self.config.core {
+                        (lookup_of(&message).shard(), Mail::LookupEnd(message.into()));
+                    if home == self.config.shard {
                         self.take_mail(mail, &Values::default());
-                    } else if home < self.config.cores {
+                    } else if home < self.config.shards {
                         self.outbox.mail(home, mail);
                     }
                 }
@@ -401,18 +401,18 @@ impl Core {
         true
     }
 
-    /// Answers a scan of this node, here or on the core that has its first slot.
+    /// Answers a scan of this node, here or on the shard that has its first slot.
     pub(super) fn take_own_scan(&mut self, id: RequestId, scan: Scan) {
-        let home = scan.from.slot().core(self.config.cores);
-        if home != self.config.core {
+        let home = scan.from.slot().shard(self.config.shards);
+        if home != self.config.shard {
             return self.outbox.mail(home, Mail::Scan(id, scan));
         }
         let page = self.page(&scan);
-        if id.core() == home {
+        if id.shard() == home {
             self.scans
                 .handle_page(id, &self.config.name, page, self.now);
         } else {
-            self.outbox.mail(id.core(), Mail::Page(id, page));
+            self.outbox.mail(id.shard(), Mail::Page(id, page));
         }
     }
 
@@ -436,7 +436,7 @@ fn neighbours<'a>(
 }
 
 /// The lookup that a message ends. It is also the request id of the frame, so that the receiving
-/// node reads from the header which core began the lookup.
+/// node reads from the header which shard began the lookup.
 const fn lookup_of(message: &Message<'_>) -> RequestId {
     match message {
         Message::Found(found) => found.lookup,

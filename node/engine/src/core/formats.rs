@@ -1,4 +1,4 @@
-//! Connects the formats of a ring to the peers, the other cores, the shell and the owner.
+//! Connects the formats of a ring to the peers, the other shards, the shell and the owner.
 
 use proto::codec;
 use proto::message::level::{Format, FormatLevel, LevelReport};
@@ -33,7 +33,7 @@ impl Core {
         self.capabilities.has_deltas
     }
 
-    /// The protocol that follows from the ring's formats. After a start, this core's replica follows it only
+    /// The protocol that follows from the ring's formats. After a start, this shard's replica follows it only
     /// once it knows the time, and clients may send commands before that.
     #[inline]
     #[must_use]
@@ -100,7 +100,7 @@ impl Core {
         }
     }
 
-    /// Answers a peer that has told its level. The core of the link has taken over that of format 3 already.
+    /// Answers a peer that has told its level. The shard of the link has taken over that of format 3 already.
     pub(super) fn answer_level(&mut self, reply: ReplyTo, told: &LevelReport) {
         let answer = match told.format {
             Format::Names => Some(self.levels().report()),
@@ -122,7 +122,7 @@ impl Core {
         self.steer_formats(|it| it.tell_all(input));
     }
 
-    /// Passes an input to the formats, and passes on their outputs. All later outputs of the core may
+    /// Passes an input to the formats, and passes on their outputs. All later outputs of the shard may
     /// depend on these.
     pub(super) fn steer_formats<T>(&mut self, input: impl FnOnce(&mut Formats) -> T) -> T {
         let result = input(&mut self.formats);
@@ -159,7 +159,7 @@ impl Core {
 
     /// The frames that tell the levels of these formats, as far as the ring follows them.
     pub(super) fn level_frames(&self, formats: &[Format]) -> Vec<u8> {
-        let id = RequestId::of(self.config.core, TAG_LEVEL, 0, 0);
+        let id = RequestId::of(self.config.shard, TAG_LEVEL, 0, 0);
         let levels = formats.iter().filter_map(|it| self.own_level(*it));
         levels
             .flat_map(|it| codec::frame(id, &Message::Level(it)))

@@ -1,4 +1,4 @@
-//! Passes each frame of a peer or native client to the core that it concerns, where `requests` decodes it.
+//! Passes each frame of a peer or native client to the shard that it concerns, where `requests` decodes it.
 //! If a peer breaks the rules, its link is closed with the reason.
 //!
 //! Some functions are never inlined. Otherwise the tuned build makes one function of a megabyte out
@@ -54,7 +54,7 @@ impl Sender<'_> {
 }
 
 impl Core {
-    /// Handles frames from a link that this core accepted, and returns their number. `from` and
+    /// Handles frames from a link that this shard accepted, and returns their number. `from` and
     /// `role` are those in the sender's certificate. The link has checked that this role may send
     /// frames of these kinds.
     pub fn handle_frames<'a>(
@@ -69,10 +69,10 @@ impl Core {
         if role == Role::Node && !Origin::of(link).is_tunnel() {
             self.peers.handle_requests(from);
         }
-        let core = self.config.core;
+        let shard = self.config.shard;
         let sender = |header: &Header| Sender {
             reply: ReplyTo {
-                core,
+                shard,
                 link,
                 request: header.request,
             },
@@ -109,7 +109,7 @@ impl Core {
         count
     }
 
-    /// Handles a frame that is no request on a key, or passes it to the core that it concerns.
+    /// Handles a frame that is no request on a key, or passes it to the shard that it concerns.
     fn route_frame(&mut self, sender: &Sender<'_>, header: Header, body: &[u8]) {
         if header.kind == kind::LEVEL {
             self.note_level(&header, body);
@@ -127,7 +127,7 @@ impl Core {
         self.outbox.mail(home, mail);
     }
 
-    /// Takes over a peer's level before the next frames, which may have names. Core 0 answers.
+    /// Takes over a peer's level before the next frames, which may have names. Shard 0 answers.
     #[cold]
     fn note_level(&mut self, header: &Header, body: &[u8]) {
         if let Ok(Message::Level(report)) = codec::decode(&self.config.params, header, body) {
@@ -135,16 +135,16 @@ impl Core {
         }
     }
 
-    /// The core that handles a request, if it is another one.
+    /// The shard that handles a request, if it is another one.
     fn home(&self, header: &Header) -> Option<u8> {
         let id = header.request;
         let home = match inbound::rules(header.kind).home {
             Home::Any => return None,
             Home::Ring => 0,
-            Home::Asker => id.core(),
+            Home::Asker => id.shard(),
             Home::Named => u8::try_from(id.instance()).unwrap_or(0),
-            Home::Slot => Slot::new(id.instance()).core(self.config.cores),
+            Home::Slot => Slot::new(id.instance()).shard(self.config.shards),
         };
-        (home != self.config.core && home < self.config.cores).then_some(home)
+        (home != self.config.shard && home < self.config.shards).then_some(home)
     }
 }

@@ -1,4 +1,4 @@
-//! Answers operators' questions about a core: its summary, and its slots in doubt.
+//! Answers operators' questions about a shard: its summary, and its slots in doubt.
 
 use proto::message::health::Doubt;
 use proto::message::{Message, Summary};
@@ -11,7 +11,7 @@ use crate::operators::inquiries::Inquiry;
 use crate::request::Ticket;
 
 impl Core {
-    /// The state and the load of this core: its part in the summary of the node.
+    /// The state and the load of this shard: its part in the summary of the node.
     #[must_use]
     pub fn summary(&self) -> Summary {
         let (copies, counters) = (self.copies_report(), self.counters());
@@ -22,7 +22,7 @@ impl Core {
             Phase::Recovering(_) | Phase::Failed(_) => true,
         };
         Summary {
-            cores: self.config.cores,
+            shards: self.config.shards,
             zone: self.config.copies.zone,
             refuses_writes,
             slots_served: copies.served,
@@ -37,8 +37,8 @@ impl Core {
         }
     }
 
-    /// Asks a core for its slots in doubt, and answers in `Effect::Admin`. A question about this
-    /// node has to come to the core that it names.
+    /// Asks a shard for its slots in doubt, and answers in `Effect::Admin`. A question about this
+    /// node has to come to the shard that it names.
     pub fn handle_inquiry(&mut self, ticket: Ticket, inquiry: &Inquiry, now: Now) {
         self.now = now;
         let doubt = if inquiry.host == self.config.name {
@@ -64,7 +64,7 @@ impl Core {
             report.in_doubt
         };
         Doubt {
-            cores: self.config.cores,
+            shards: self.config.shards,
             clock: self.clock.state(),
             slots,
             without_room: report.without_room,

@@ -1,4 +1,4 @@
-//! One table of the rules for the kinds of frames that a core receives.
+//! One table of the rules for the kinds of frames that a shard receives.
 
 use proto::codec::kind;
 
@@ -9,18 +9,18 @@ pub(super) struct Rules {
     pub(super) when_full: Fate,
 }
 
-/// The core that handles a request.
+/// The shard that handles a request.
 #[derive(Clone, Copy)]
 pub(super) enum Home {
-    /// The core that has the link.
+    /// The shard that has the link.
     Any,
-    /// Core 0.
+    /// Shard 0.
     Ring,
-    /// The core in the request id, which has begun a lookup.
+    /// The shard in the request id, which has begun a lookup.
     Asker,
-    /// The core whose number is the instance of the request id.
+    /// The shard whose number is the instance of the request id.
     Named,
-    /// The core of the slot that is the instance of the request id.
+    /// The shard of the slot that is the instance of the request id.
     Slot,
 }
 
@@ -28,13 +28,13 @@ pub(super) enum Home {
 #[derive(Clone, Copy)]
 pub(super) enum Needs {
     Nothing,
-    /// This core's own link, and no tunnel.
+    /// This shard's own link, and no tunnel.
     Link,
     /// The link on which a stream or a tunnel began. No later link may carry the request.
     SameLink,
 }
 
-/// The fate of a request if the mailbox of its core is full.
+/// The fate of a request if the mailbox of its shard is full.
 #[derive(Clone, Copy)]
 pub(super) enum Fate {
     /// It is lost, as on a broken link.
@@ -43,7 +43,7 @@ pub(super) enum Fate {
     Waits,
     /// The sender must not believe that this node has the records.
     Refused,
-    /// The core refuses the records of a stream, in their place among the acknowledgements.
+    /// The shard refuses the records of a stream, in their place among the acknowledgements.
     StreamRefused,
     /// Each member of the request batch is refused.
     RequestBatchRefused,

@@ -1,4 +1,4 @@
-//! Sends requests to the cores that have their keys, and handles the mail of other cores.
+//! Sends requests to the shards that have their keys, and handles the mail of other shards.
 
 use proto::codec;
 use proto::frame::Header;
@@ -17,7 +17,7 @@ use crate::values::Values;
 use proto::message::level::Format;
 
 impl Core {
-    /// Handles the mail of another core's turn.
+    /// Handles the mail of another shard's turn.
     pub fn handle_parcel(&mut self, parcel: Parcel, now: Now) {
         self.now = now;
         self.note_parcel(&parcel);
@@ -32,7 +32,7 @@ impl Core {
                 let mut entries = &parcel.values.0[first.start..];
                 let served =
                     self.serve_request_batches(None, &rest[..request_batches], &mut entries);
-                served.expect("another core has encoded the runs");
+                served.expect("another shard has encoded the runs");
             }
             if let Some(other) = mail.nth(request_batches) {
                 self.take_mail(other, &parcel.values);
@@ -53,9 +53,9 @@ impl Core {
     }
 
     #[inline(always)]
-    pub(super) fn mail_to_core(
+    pub(super) fn mail_to_shard(
         &mut self,
-        core: u8,
+        shard: u8,
         terms: &Terms,
         request: &mut Request<&[u8]>,
     ) -> Taker {
@@ -68,18 +68,18 @@ impl Core {
         self.handed_over.0 += usize::from(terms.asker.is_client());
         // The answer to a request of a peer's request batch does not come back as an answer.
         self.handed_over.1 += usize::from(!terms.asker.is_batched());
-        self.outbox.parcel(core).add_request(terms, request);
+        self.outbox.parcel(shard).add_request(terms, request);
         Taker::Core
     }
 
     pub(super) fn take_mail(&mut self, mail: Mail, values: &Values) {
         match mail {
-            Mail::Fence(core, fence) if core == self.config.core => {
+            Mail::Fence(shard, fence) if shard == self.config.shard => {
                 self.gateway.handle_fence(fence);
             }
-            Mail::Fence(core, fence) => {
-                if self.gateway.may_return_fence(core, fence, &self.owner) {
-                    self.outbox.mail(core, Mail::Fence(core, fence));
+            Mail::Fence(shard, fence) => {
+                if self.gateway.may_return_fence(shard, fence, &self.owner) {
+                    self.outbox.mail(shard, Mail::Fence(shard, fence));
                 }
             }
             Mail::Rumour(rumour) => self.take_rumour(&self.config.name.clone(), None, rumour),
@@ -109,7 +109,7 @@ impl Core {
                         self.outbox.note_slot();
                     }
                 }
-                self.outbox.relay((self.config.core, link), frames);
+                self.outbox.relay((self.config.shard, link), frames);
             }
             Mail::RequestBatch(_) => unreachable!("runs are served together"),
             Mail::Answer { asker, answer } => {
@@ -140,11 +140,11 @@ impl Core {
             Mail::Voted => self.begin_seconding(),
             Mail::Seconded => self.count_seconded(),
             Mail::View(view) => self.take_view(&view),
-            Mail::Close { link, reason } => self.outbox.close(self.config.core, link, reason),
+            Mail::Close { link, reason } => self.outbox.close(self.config.shard, link, reason),
         }
     }
 
-    /// Handles mail that another core's mailbox had no room for. Refuses requests, and drops
+    /// Handles mail that another shard's mailbox had no room for. Refuses requests, and drops
     /// frames, as a broken link would. Returns other mail, which must not be lost: a client
     /// waits for an answer.
     pub fn handle_returned_parcel(&mut self, mut parcel: Parcel, now: Now) -> Option<Parcel> {
@@ -195,7 +195,7 @@ impl Core {
         (!parcel.is_empty()).then_some(parcel)
     }
 
-    /// Refuses a frame that has not reached its core. Returns the mail that takes its place.
+    /// Refuses a frame that has not reached its shard. Returns the mail that takes its place.
     fn refuse_frame(&mut self, reply: ReplyTo, header: &Header, body: &[u8]) -> Option<Mail> {
         let failed = Message::CopiesResponse(Response::Failed);
         match inbound::rules(header.kind).when_full {
@@ -218,8 +218,8 @@ impl Core {
     }
 
     pub(super) fn mail_others(&mut self, mail: impl Fn() -> Mail) {
-        for core in (0..self.config.cores).filter(|it| *it != self.config.core) {
-            self.outbox.mail(core, mail());
+        for shard in (0..self.config.shards).filter(|it| *it != self.config.shard) {
+            self.outbox.mail(shard, mail());
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Lets a turn pass over the state machines that have had no input.
 //!
-//! A core without load has lost its caches when a request wakes it. Asking every machine for its
+//! A shard without load has lost its caches when a request wakes it. Asking every machine for its
 //! outputs and its timeout then takes longer than the request itself.
 
 use std::ops::{Deref, DerefMut};

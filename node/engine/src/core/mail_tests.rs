@@ -1,4 +1,4 @@
-//! Tests of requests between the cores of one node: each is answered once, from the core that was
+//! Tests of requests between the shards of one node: each is answered once, from the shard that was
 //! asked, whatever the disk and the mailboxes do.
 
 use proto::codec;
@@ -15,14 +15,14 @@ use crate::request::{AtOnce, Taker, Ticket};
 use crate::testnet::{Hold, Plan, TestNet, config, key, name, plans, rings};
 
 /// Lone hosts that answer a write in the turn in which they get it.
-fn hosts_without_logs(cores: u8) -> impl Iterator<Item = TestNet> {
-    plans(1, cores).map(|plan| Plan { sync: None, ..plan }.found())
+fn hosts_without_logs(shards: u8) -> impl Iterator<Item = TestNet> {
+    plans(1, shards).map(|plan| Plan { sync: None, ..plan }.found())
 }
 
-/// The first `count` keys that lie on core `core` of `cores`.
-fn keys_of(core: u8, cores: u8, count: usize) -> Vec<Key> {
+/// The first `count` keys that lie on shard `shard` of `shards`.
+fn keys_of(shard: u8, shards: u8, count: usize) -> Vec<Key> {
     let keys = (0..).map(key);
-    keys.filter(|key| key.slot().core(cores) == core)
+    keys.filter(|key| key.slot().shard(shards) == shard)
         .take(count)
         .collect()
 }
@@ -38,17 +38,17 @@ fn code_of(answer: Option<Answer<Vec<u8>>>) -> FailureCode {
     }
 }
 
-/// Requests in progress on each core: those of clients, and all.
-fn operations(net: &TestNet, cores: u8) -> Vec<(usize, usize)> {
-    let cores = (0..cores).map(|core| net.core((0, core)).expect("it lives"));
-    cores
+/// Requests in progress on each shard: those of clients, and all.
+fn operations(net: &TestNet, shards: u8) -> Vec<(usize, usize)> {
+    let shards = (0..shards).map(|shard| net.core((0, shard)).expect("it lives"));
+    shards
         .map(|core| (core.client_operations_len(), core.operations_len()))
         .collect()
 }
 
 /// The test network checks that no request is answered twice.
 #[test]
-fn a_request_for_another_core_counts_until_it_is_answered() {
+fn a_request_for_another_shard_counts_until_it_is_answered() {
     for mut net in hosts_without_logs(3) {
         let near = keys_of(1, 3, 10);
         let puts: Vec<_> = near
@@ -56,15 +56,18 @@ fn a_request_for_another_core_counts_until_it_is_answered() {
             .map(|key| net.begin((0, 0), put(*key)))
             .collect();
         let own = net.begin((0, 1), put(near[0]));
-        assert!(net.answer(own).is_some(), "the key lies on the core itself");
+        assert!(
+            net.answer(own).is_some(),
+            "the key lies on the shard itself"
+        );
         assert_eq!(operations(&net, 3), [(10, 10), (0, 0), (0, 0)]);
         net.run(1);
         for ticket in puts {
             assert!(matches!(net.answer(ticket), Some(Answer::Stored(_))));
         }
         assert_eq!(operations(&net, 3), [(0, 0); 3]);
-        let hops = [0, 1, 2].map(|core| {
-            net.core((0, core))
+        let hops = [0, 1, 2].map(|shard| {
+            net.core((0, shard))
                 .expect("it lives")
                 .counters()
                 .mailbox_hops
@@ -74,7 +77,7 @@ fn a_request_for_another_core_counts_until_it_is_answered() {
 }
 
 #[test]
-fn a_native_client_is_answered_over_its_link_by_another_core() {
+fn a_native_client_is_answered_over_its_link_by_another_shard() {
     for mut net in rings(1, 2) {
         let mut frames = Vec::new();
         for (number, key) in (1..).zip(keys_of(1, 2, 3)) {
@@ -119,7 +122,7 @@ fn a_doubtful_write_whose_mail_finds_no_room_has_an_unknown_end() {
         net.on((0, 0), |core, now| {
             core.handle_request(Ticket(7), put(key), now);
             let Some(Effect::Mail { to: 1, mut parcel }) = core.poll_effect() else {
-                panic!("the key lies on core 1")
+                panic!("the key lies on shard 1")
             };
             let Some(Mail::RequestBatch(RequestBatch { terms, .. })) = parcel.mail.first_mut()
             else {
@@ -138,7 +141,7 @@ fn a_doubtful_write_whose_mail_finds_no_room_has_an_unknown_end() {
 }
 
 #[test]
-fn answers_wait_for_the_disk_on_whichever_core_the_key_lies() {
+fn answers_wait_for_the_disk_on_whichever_shard_the_key_lies() {
     for mut net in rings_with_logs(1, 3) {
         net.hold(Hold::Disk(0));
         let puts: Vec<_> = (0..20).map(|i| net.begin((0, 0), put(key(i)))).collect();
@@ -169,7 +172,7 @@ fn answers_wait_for_the_disk_on_whichever_core_the_key_lies() {
 
 /// Later answers of the same connection are held back until then.
 #[test]
-fn a_front_hears_that_a_read_on_another_core_waits_for_the_disk() {
+fn a_front_hears_that_a_read_on_another_shard_waits_for_the_disk() {
     for mut net in rings_with_logs(1, 2) {
         net.hold(Hold::Disk(0));
         let (near, own) = (keys_of(1, 2, 2), keys_of(0, 2, 1)[0]);
@@ -283,13 +286,13 @@ fn the_taker_of_a_request_is_named() {
     }
 }
 
-/// The first write is still on its way to the other core when the ring names another node.
+/// The first write is still on its way to the other shard when the ring names another node.
 #[test]
 fn a_request_for_another_node_waits_for_those_that_were_mailed() {
     for mut net in rings(3, 2) {
         let mut moved = net.keys_of(2).into_iter();
         let key = moved
-            .find(|key| key.slot().core(2) == 1)
+            .find(|key| key.slot().shard(2) == 1)
             .expect("node 2 has keys");
         net.kill(2);
         net.run(20_000);
@@ -322,7 +325,7 @@ fn the_requests_of_a_turn_are_one_request_batch() {
                 core.handle_request(Ticket(ticket), request, now);
             }
             let Some(Effect::Mail { parcel, .. }) = core.poll_effect() else {
-                panic!("the key lies on core 1")
+                panic!("the key lies on shard 1")
             };
             assert!(matches!(
                 parcel.mail[..],
@@ -332,19 +335,19 @@ fn the_requests_of_a_turn_are_one_request_batch() {
     }
 }
 
-/// Regression: the core of the key panicked at a name that no entry of a request batch can hold.
+/// Regression: the shard of the key panicked at a name that no entry of a request batch can hold.
 #[test]
-fn a_name_above_its_limit_is_refused_for_the_keys_of_every_core() {
+fn a_name_above_its_limit_is_refused_for_the_keys_of_every_shard() {
     for plan in plans(1, 2) {
-        let name_of = |core, bytes: usize| {
+        let name_of = |shard, bytes: usize| {
             let mut names = (b'A'..=b'z').map(|last| [vec![b'n'; bytes - 1], vec![last]].concat());
             names
-                .find(|it| Key::from_name(it).slot().core(2) == core)
-                .expect("each core has keys")
+                .find(|it| Key::from_name(it).slot().shard(2) == shard)
+                .expect("each shard has keys")
         };
         let lengths = [NAME_BYTES_MAX, NAME_BYTES_MAX + 1, 1 << 16];
         let names =
-            Vec::from_iter((0..2).flat_map(|core| lengths.map(|bytes| name_of(core, bytes))));
+            Vec::from_iter((0..2).flat_map(|shard| lengths.map(|bytes| name_of(shard, bytes))));
         let slots = names
             .iter()
             .map(|name| Key::from_name(name).slot())

@@ -1,4 +1,4 @@
-//! The paths between a core's machines and the shell's links. Frames leave on the path that the
+//! The paths between a shard's machines and the shell's links. Frames leave on the path that the
 //! failure detector names, and its findings reach all machines from here.
 
 use proto::codec::{self, TUNNEL_BYTES_MAX, kind};
@@ -93,7 +93,7 @@ impl Core {
         }
     }
 
-    /// Handles the rumour of another host, which waits for an answer at `reply`, or of another core.
+    /// Handles the rumour of another host, which waits for an answer at `reply`, or of another shard.
     #[cold]
     pub(super) fn take_rumour(&mut self, from: &NodeName, reply: Option<ReplyTo>, rumour: Rumour) {
         self.peers.handle_rumour(from, reply, rumour, self.now.mono);
@@ -115,7 +115,7 @@ impl Core {
             }
             Tunnel::Frames(frames) => match self.tunnels.onward(reply) {
                 Some((number, target)) => {
-                    let id = RequestId::of(self.config.core, TAG_CARRIED, 0, number);
+                    let id = RequestId::of(self.config.shard, TAG_CARRIED, 0, number);
                     let frame = codec::frame(
                         id,
                         &Message::Tunnel(Tunnel::From(sender.name.clone(), frames)),
@@ -175,7 +175,7 @@ impl Core {
             .try_for_each(|frame| self.take_answer_frame(&host, &frame, is_path))
     }
 
-    /// Whether this core refuses to work with a host that sends requests, but cannot be reached.
+    /// Whether this shard refuses to work with a host that sends requests, but cannot be reached.
     pub(super) fn shuts_out(&mut self, host: &NodeName) -> bool {
         let is_shut_out = self.peers.shuts_out(host, self.now.mono);
         self.drain_peers();
@@ -205,10 +205,11 @@ impl Core {
 
     #[cold]
     fn apply_finding(&mut self, output: PeersOutput) {
-        let (id, now) = (RequestId::of(self.config.core, TAG_PEERS, 0, 0), self.now);
+        let (id, now) = (RequestId::of(self.config.shard, TAG_PEERS, 0, 0), self.now);
         match output {
             PeersOutput::Ping(to) => {
-                let frames = codec::frame(ids::of_ping(self.config.core, now.mono), &Message::Ping);
+                let frames =
+                    codec::frame(ids::of_ping(self.config.shard, now.mono), &Message::Ping);
                 self.outbox.first.push_back(Effect::Send { to, frames });
             }
             PeersOutput::PingVia(to) => self.outbox.send(&to, id, &Message::Ping),
@@ -217,7 +218,7 @@ impl Core {
                 self.outbox.first.push_back(Effect::Send { to, frames });
             }
             PeersOutput::Answer(to, rumour) => self.outbox.reply(to, &Message::Rumour(rumour)),
-            PeersOutput::TellCores(rumour) => self.mail_others(|| Mail::Rumour(rumour.clone())),
+            PeersOutput::TellShards(rumour) => self.mail_others(|| Mail::Rumour(rumour.clone())),
             PeersOutput::Open(host, via) => {
                 let frames =
                     codec::frame(self.tunnel_id(&via), &Message::Tunnel(Tunnel::Open(host)));
@@ -297,9 +298,9 @@ impl Core {
 
     /// A path to a host with these features is up.
     pub(super) fn take_features(&mut self, host: &NodeName, features: u64) {
-        let cores = features::cores(features);
-        self.gateway.slot_map.set_cores(host, cores);
-        self.owner.replica.handle_link(host, cores);
+        let shards = features::shards(features);
+        self.gateway.slot_map.set_shards(host, shards);
+        self.owner.replica.handle_link(host, shards);
         if let Some(roster) = &mut self.roster {
             roster.handle_link(host);
             if self
@@ -332,7 +333,7 @@ impl Core {
     }
 
     /// Lets the ring merge with that of a host which has gone on without this one. A notice that another
-    /// core has passed on has the name of this host.
+    /// shard has passed on has the name of this host.
     fn rejoin(&mut self, host: &NodeName) {
         if let Some(ring) = self.ring.as_mut().filter(|_| *host != self.config.name) {
             ring.handle_return(host, self.now);
@@ -365,7 +366,7 @@ impl Core {
     }
 
     fn tunnel_id(&self, via: &Via) -> RequestId {
-        RequestId::of(self.config.core, TAG_PEERS, 0, via.number)
+        RequestId::of(self.config.shard, TAG_PEERS, 0, via.number)
     }
 }
 

@@ -51,7 +51,7 @@ impl Core {
     }
 
     /// Forgets the probations that have ended, and lets the requests pass the other hosts. That needs no timer
-    /// of its own, because a core that sends requests has timeouts several times a second.
+    /// of its own, because a shard that sends requests has timeouts several times a second.
     #[cold]
     pub(super) fn follow_probations(&mut self) {
         self.probations.retain(|_, end| *end > self.now.mono);

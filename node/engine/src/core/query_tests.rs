@@ -1,4 +1,4 @@
-//! The fast path of queries, on the core of their keys, in a visit, by mail and from another host.
+//! The fast path of queries, on the shard of their keys, in a visit, by mail and from another host.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +35,7 @@ impl Ring {
         let mut net = plan.found();
         net.has_visits = true;
         let keys = net.keys_of(0);
-        let key = keys.iter().find(|it| it.slot().core(2) == 1).unwrap();
+        let key = keys.iter().find(|it| it.slot().shard(2) == 1).unwrap();
         let tag = format!("{{{}}}", str::from_utf8(key.name().unwrap()).unwrap());
         let mut ring = Self {
             net,
@@ -87,7 +87,7 @@ impl Ring {
         last_reply(&self.net.ask(place, program.borrowed(), 10))
     }
 
-    /// The reply on the fast path of the core that has the keys, if there is one.
+    /// The reply on the fast path of the shard that has the keys, if there is one.
     fn ask_fast(&mut self, command: &str) -> Option<String> {
         let (words, key, mut reply) = (self.words(command), self.key(), None);
         let query = Query {
@@ -215,7 +215,7 @@ fn each_read_has_the_same_reply_on_the_fast_path_and_as_a_program() {
             assert_eq!(form(indexed), slow, "{command} with an index");
             let at_owner = ring.ask_fast(command).map(form);
             let (visited, replies) = ring.visit(&[command]);
-            assert_eq!(form(replies.concat()), slow, "{command} from another core");
+            assert_eq!(form(replies.concat()), slow, "{command} from another shard");
             let forwarded = ring.ask((1, round % 2), &[command]);
             assert_eq!(form(forwarded), slow, "{command} from another host");
             assert_eq!(visited == 1, at_owner.is_some(), "{command}");
@@ -233,7 +233,7 @@ fn each_read_has_the_same_reply_on_the_fast_path_and_as_a_program() {
 }
 
 #[test]
-fn a_query_is_counted_once_and_leaves_the_timers_of_a_visited_core() {
+fn a_query_is_counted_once_and_leaves_the_timers_of_a_visited_shard() {
     let mut ring = Ring::new(Reads::Leased);
     ring.write(&format!("SET @long {}", "x".repeat(20_000)));
     let counts = |ring: &Ring| {

@@ -26,7 +26,7 @@ impl Core {
         self.gateway.request_batches.room = Some(bytes);
     }
 
-    /// The next event for a client of this core. Each demand needs a call of [`Core::handle_grant`].
+    /// The next event for a client of this shard. Each demand needs a call of [`Core::handle_grant`].
     pub fn poll_room_event(&mut self) -> Option<RoomEvent> {
         self.outbox.room_events.pop_front()
     }
@@ -35,11 +35,11 @@ impl Core {
     /// event follows.
     pub fn handle_grant(&mut self, demand: Demand, is_wanted: bool, now: Now) {
         self.now = now;
-        match demand.number.core() {
-            core if core == self.config.core => {
+        match demand.number.shard() {
+            shard if shard == self.config.shard => {
                 self.steer_gateway(|it, cx| it.handle_grant(&demand, is_wanted, cx));
             }
-            core => self.outbox.mail(core, Mail::Grant(demand, is_wanted)),
+            shard => self.outbox.mail(shard, Mail::Grant(demand, is_wanted)),
         }
     }
 }
@@ -65,7 +65,7 @@ impl Core {
         }
         let lacked = self.owner.lacked_room(&terms.asker, &request, self.now);
         if self.owner.serving(&mut request) == Serving::Here
-            && (self.owner.core_of(&mut request) != self.config.core
+            && (self.owner.shard_of(&mut request) != self.config.shard
                 || self.owner.takes(&mut request))
         {
             self.gateway.note_busy(index, self.now);

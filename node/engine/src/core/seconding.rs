@@ -16,14 +16,14 @@ use super::Core;
 use super::effect::Effect;
 use super::mail::Mail;
 
-/// One core's part of the wait.
+/// One shard's part of the wait.
 #[derive(Debug, Default)]
 pub(super) struct Wait {
     state: Seconding,
-    /// When the core looks at its memberships next, as long as it waits.
+    /// When the shard looks at its memberships next, as long as it waits.
     check_at: Option<Duration>,
-    /// On core 0: the number of cores that wait no longer.
-    cores_done: u8,
+    /// On shard 0: the number of shards that wait no longer.
+    shards_done: u8,
 }
 
 impl Wait {
@@ -39,20 +39,20 @@ impl Core {
         self.seconding.state
     }
 
-    /// Whether this core serves only the slots that have a second host.
+    /// Whether this shard serves only the slots that have a second host.
     #[must_use]
     pub const fn lacks_second_host(&self) -> bool {
         self.seconding.check_at.is_some()
     }
 
-    /// Ends this core's wait, if it has one. An operator may order that for a host that is to run alone.
+    /// Ends this shard's wait, if it has one. An operator may order that for a host that is to run alone.
     pub fn end_seconding(&mut self, now: Now) {
         if self.seconding.check_at.take().is_none() {
             return;
         }
         self.owner
             .steer_copies(|it, shard| it.end_seconding(shard, now));
-        match self.config.core {
+        match self.config.shard {
             0 => self.count_seconded(),
             _ => self.outbox.mail(0, Mail::Seconded),
         }
@@ -89,16 +89,16 @@ impl Core {
         }
     }
 
-    /// Another core, or this one, waits no longer.
+    /// Another shard, or this one, waits no longer.
     pub(super) fn count_seconded(&mut self) {
-        self.seconding.cores_done += 1;
-        if self.seconding.cores_done == self.config.cores {
+        self.seconding.shards_done += 1;
+        if self.seconding.shards_done == self.config.shards {
             self.seconding.state = Seconding::Over;
             self.outbox.push(Effect::Level(self.levels().own()));
         }
     }
 
-    /// Whether a restart would find no slot of this core whose only host is this one.
+    /// Whether a restart would find no slot of this shard whose only host is this one.
     fn is_seconded(&self) -> bool {
         let shard = self.shard();
         let is_lone = |slot| {

@@ -1,4 +1,4 @@
-//! Tests of the cores of whole rings, driven in memory: requests through any gateway, lookups,
+//! Tests of the shards of whole rings, driven in memory: requests through any gateway, lookups,
 //! operators, crashes, and the rules for peers.
 
 use std::collections::BTreeSet;
@@ -26,9 +26,9 @@ use crate::operators::member::HostStatus;
 use crate::operators::{AdminAnswer, AdminRequest};
 use crate::testnet::{Hold, Plan, TestNet, config, key, name, params, plans, rings};
 
-pub(super) fn rings_with_logs(hosts: usize, cores: u8) -> impl Iterator<Item = TestNet> {
+pub(super) fn rings_with_logs(hosts: usize, shards: u8) -> impl Iterator<Item = TestNet> {
     let sync = Some(SyncPolicy::Always);
-    plans(hosts, cores).map(move |plan| Plan { sync, ..plan }.found())
+    plans(hosts, shards).map(move |plan| Plan { sync, ..plan }.found())
 }
 
 fn value_of(answer: &Answer<Vec<u8>>) -> Option<&[u8]> {
@@ -46,9 +46,9 @@ fn code_of(answer: Option<Answer<Vec<u8>>>) -> FailureCode {
 }
 
 #[test]
-fn every_core_of_every_node_answers_for_every_key() {
-    for (nodes, cores) in [(1, 1), (1, 3), (2, 2), (5, 2)] {
-        for mut net in rings(nodes, cores) {
+fn every_shard_of_every_node_answers_for_every_key() {
+    for (nodes, shards) in [(1, 1), (1, 3), (2, 2), (5, 2)] {
+        for mut net in rings(nodes, shards) {
             for i in 0..20 {
                 let stored = net.ask(
                     (i % nodes, 0),
@@ -59,12 +59,12 @@ fn every_core_of_every_node_answers_for_every_key() {
             }
             for i in 0..20 {
                 for node in 0..nodes {
-                    let core = u8::try_from(i).expect("small") % cores;
-                    let answer = net.ask((node, core), Request::get(key(i)), 1_000);
+                    let shard = u8::try_from(i).expect("small") % shards;
+                    let answer = net.ask((node, shard), Request::get(key(i)), 1_000);
                     assert_eq!(
                         value_of(&answer),
                         Some(&key(i).as_bytes()[..]),
-                        "{nodes} {cores}"
+                        "{nodes} {shards}"
                     );
                 }
             }
@@ -100,7 +100,7 @@ fn two_starts_of_a_node_number_their_lookups_differently() {
         first_lookup(0x8765_4321_0fed),
     );
     assert_ne!(one, other);
-    assert_eq!((one.core(), one.tag()), (other.core(), other.tag()));
+    assert_eq!((one.shard(), one.tag()), (other.shard(), other.tag()));
 }
 
 /// The arc cache may still name a member that has left; what the node owns itself, it knows better.
@@ -265,7 +265,7 @@ fn a_crawl_lists_the_ring_and_the_dead() {
 }
 
 #[test]
-fn a_crawl_adds_up_the_cores_of_each_other_host() {
+fn a_crawl_adds_up_the_shards_of_each_other_host() {
     for mut net in rings(3, 2) {
         let stored = net.ask((0, 0), Request::put(key(1), 0, b"v"), 1_000);
         assert!(matches!(stored, Answer::Stored(_)), "{stored:?}");
@@ -273,12 +273,12 @@ fn a_crawl_adds_up_the_cores_of_each_other_host() {
             panic!()
         };
         for node in 0..3 {
-            let cores = [0, 1].map(|core| net.core((node, core)).expect("it lives").summary());
-            let sum = HostStatus::from(&cores[0].plus(&cores[1]));
+            let shards = [0, 1].map(|shard| net.core((node, shard)).expect("it lives").summary());
+            let sum = HostStatus::from(&shards[0].plus(&shards[1]));
             assert!(sum.slots_served > 0, "{sum:?}");
             let member = members.iter().find(|it| it.node == name(node).as_str());
             let host = member.and_then(|member| member.host.clone());
-            // The runtime of a node asks its own cores.
+            // The runtime of a node asks its own shards.
             assert_eq!(host, (node > 0).then_some(sum));
         }
     }
@@ -454,7 +454,7 @@ fn is_held(net: &mut TestNet, node: usize, key: Key, counter: u64) -> bool {
     }
 }
 
-/// A native client's put of key 5 at core 1 of node 2, and the frames of the answer.
+/// A native client's put of key 5 at shard 1 of node 2, and the frames of the answer.
 fn put_natively(net: &mut TestNet) -> Vec<u8> {
     let mut frame = Vec::new();
     let put = Message::Request(Request::put(key(5), 10, &b"native"[..]));
@@ -479,7 +479,7 @@ fn a_native_client_is_served_as_by_a_gateway() {
 }
 
 #[test]
-fn a_core_that_stops_refuses_native_clients_and_goes_on_for_its_fronts() {
+fn a_shard_that_stops_refuses_native_clients_and_goes_on_for_its_fronts() {
     for mut net in rings(3, 2) {
         net.on((2, 1), |core, _| core.refuse_clients());
         let reply = put_natively(&mut net);
@@ -523,8 +523,8 @@ fn lookups_are_counted_with_what_they_cost() {
 
 #[test]
 fn a_ring_with_logs_has_everything_again_after_a_restart() {
-    for (nodes, cores) in [(1, 1), (1, 3), (2, 2), (3, 2)] {
-        for mut net in rings_with_logs(nodes, cores) {
+    for (nodes, shards) in [(1, 1), (1, 3), (2, 2), (3, 2)] {
+        for mut net in rings_with_logs(nodes, shards) {
             for i in 0..20 {
                 let value = *key(i).as_bytes();
                 let put = Request::put(key(i), 0, &value[..]);
@@ -538,11 +538,11 @@ fn a_ring_with_logs_has_everything_again_after_a_restart() {
             (0..nodes).for_each(|node| net.start(node));
             net.run(20_000);
             for i in 0..20 {
-                let core = u8::try_from(i).expect("small") % cores;
-                let answer = net.ask((i % nodes, core), Request::get(key(i)), 1_000);
+                let shard = u8::try_from(i).expect("small") % shards;
+                let answer = net.ask((i % nodes, shard), Request::get(key(i)), 1_000);
                 let key = key(i);
                 let want = (i != 1).then_some(&key.as_bytes()[..]);
-                assert_eq!(value_of(&answer), want, "{nodes} {cores} {i}");
+                assert_eq!(value_of(&answer), want, "{nodes} {shards} {i}");
             }
         }
     }
@@ -573,18 +573,18 @@ fn a_gateway_bounds_the_requests_that_wait_for_another_node() {
 /// gateway itself, refused it; the first one may have applied it.
 #[test]
 fn a_refusal_after_a_silent_owner_does_not_say_that_nothing_was_changed() {
-    for cores in [1, 2] {
-        for mut net in rings_with_logs(2, cores) {
+    for shards in [1, 2] {
+        for mut net in rings_with_logs(2, shards) {
             let theirs = (0..100).map(key).find(|key| owns(&net, 1, key));
             let theirs = theirs.expect("node 1 owns one of many");
             net.hold(Hold::Disk(1));
             let asked = net.begin((0, 0), Request::put(theirs, 0, b"x"));
             net.run(100);
             assert!(net.answer(asked).is_none(), "its owner waits for the disk");
-            for core in 0..cores {
-                net.disk((0, core)).write_error = Some(DiskErrorKind::Broken);
+            for shard in 0..shards {
+                net.disk((0, shard)).write_error = Some(DiskErrorKind::Broken);
                 // The logs of the gateway give up on the first write.
-                let is_mine = |key: &Key| owns(&net, 0, key) && key.slot().core(cores) == core;
+                let is_mine = |key: &Key| owns(&net, 0, key) && key.slot().shard(shards) == shard;
                 let mine = (0..1_000).map(key).find(is_mine).expect("one of many");
                 net.begin((0, 0), Request::put(mine, 0, b"y"));
                 net.run(50);
@@ -679,7 +679,7 @@ fn no_host_stores_a_record_whose_key_has_another_slot() {
                     );
                 }
                 net.deliver_frame(sent);
-                for shard in net.cores().map(Core::shard) {
+                for shard in net.shards().map(Core::shard) {
                     assert!(
                         shard
                             .read(shard.prepare(&wrong), &wrong, net.now())

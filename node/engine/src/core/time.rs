@@ -1,4 +1,4 @@
-//! Connects the clock of the ring to the peers, the other cores and the owner.
+//! Connects the clock of the ring to the peers, the other shards and the owner.
 
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use crate::cluster::clock::RingClock;
 use crate::ids::TAG_HEALTH;
 
 impl Core {
-    /// Takes a reading of the host's clocks. `uptime` is monotonic, the same for all cores, and
+    /// Takes a reading of the host's clocks. `uptime` is monotonic, the same for all shards, and
     /// counts while the host is suspended. Call this before any other input, and whenever the wall
-    /// clock is read; give all other inputs the time of [`RingClock::corrected`]. A core that never
+    /// clock is read; give all other inputs the time of [`RingClock::corrected`]. A shard that never
     /// gets a reading trusts the time of its inputs.
     pub fn handle_clock(&mut self, host: Now, uptime: Duration) {
         self.now = self.clock.corrected(host);
@@ -36,7 +36,7 @@ impl Core {
         );
         input(&mut self.clock, mono);
         while let Some((peer, number)) = self.clock.poll_ask(mono) {
-            let id = RequestId::of(self.config.core, TAG_HEALTH, 0, number);
+            let id = RequestId::of(self.config.shard, TAG_HEALTH, 0, number);
             self.outbox.send(&peer, id, &Message::GetClock);
         }
         if let Some(verdict) = self.clock.poll_verdict() {

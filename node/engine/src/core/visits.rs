@@ -1,7 +1,7 @@
-//! Lets a core read from a sleeping sibling, so that neither thread has to be woken.
+//! Lets a shard read from a sleeping sibling, so that neither thread has to be woken.
 //!
 //! A *visit* equals a mail that is delivered at once. The shell tries one for each parcel that has reads, and posts
-//! the rest of the parcel as usual. The visited core, the *owner*, changes only its counters and the recency of its
+//! the rest of the parcel as usual. The visited shard, the *owner*, changes only its counters and the recency of its
 //! keys. It gets no output and no earlier timeout, because it has no turn in which to act on them.
 
 use std::time::Duration;
@@ -33,7 +33,7 @@ pub struct Visit {
 pub struct VisitTime {
     /// The owner's last reading of the host's clocks. The owner has checked for a pause since that reading.
     pub reading: Now,
-    /// The monotonic time, read after the visitor has got the owner's core.
+    /// The monotonic time, read after the visitor has got the owner's shard.
     pub mono: Duration,
 }
 
@@ -72,7 +72,7 @@ impl Visit {
 }
 
 impl Core {
-    /// Serves the reads of a `visit` from the drained core to which their `parcel` is addressed, and removes
+    /// Serves the reads of a `visit` from the drained shard to which their `parcel` is addressed, and removes
     /// them from the parcel. Returns whether it has. Call this right after the parcel was polled.
     pub fn visit(
         &mut self,
@@ -83,7 +83,7 @@ impl Core {
     ) -> bool {
         let place = parcel.place.expect("a parcel with reads has a place");
         assert_eq!(
-            place.from, self.config.core,
+            place.from, self.config.shard,
             "only the sender of a parcel visits"
         );
         // An earlier parcel may have a write that these reads have to see.
@@ -113,10 +113,10 @@ impl Core {
         true
     }
 
-    /// The time that this core would give to an input now, unless it would first look for a pause.
+    /// The time that this shard would give to an input now, unless it would first look for a pause.
     fn time_of_visit(&self, VisitTime { reading, mono }: VisitTime) -> Option<Now> {
         let age = mono.saturating_sub(reading.mono);
-        // After a pause, other hosts may serve the slots. Only this core's own turn notices that.
+        // After a pause, other hosts may serve the slots. Only this shard's own turn notices that.
         if age > READING_AGE_MAX.min(self.config.copies.pause_max())
             && !planted::takes(Shortcut::VisitSkipsPause)
         {
@@ -129,7 +129,7 @@ impl Core {
         Some(self.clock.corrected(reading.advanced_to(mono)))
     }
 
-    /// Collects the reads of a visit. Returns whether this core takes requests from their senders now.
+    /// Collects the reads of a visit. Returns whether this shard takes requests from their senders now.
     fn admit_visit<'a>(
         &self,
         visit: Visit,
@@ -172,7 +172,7 @@ impl Core {
         true
     }
 
-    /// Returns whether this core can answer all reads without a turn. An answer cannot be taken back, and only a
+    /// Returns whether this shard can answer all reads without a turn. An answer cannot be taken back, and only a
     /// query's run tells the length of its reply. So all queries run first, and their `outcomes` are kept.
     fn try_visit(&mut self, reads: &mut Reads<'_>, outcomes: &mut Vec<u8>, now: Now) -> bool {
         let (owner, mut work) = (self.owner.without_effects(), 0);
@@ -216,7 +216,7 @@ impl Core {
             if read.is_forwarded {
                 owner.counters.owner_requests += 1;
             } else {
-                // The request is not handed to another core after all.
+                // The request is not handed to another shard after all.
                 self.outbox.mailed_requests -= 1;
                 self.end_handed_over(read.terms.asker);
             }

@@ -19,7 +19,7 @@ use crate::outbox::effect::Demand;
 use crate::request::Terms;
 
 impl Gateway {
-    /// Takes a request that this core's own store has refused for its long answer.
+    /// Takes a request that this shard's own store has refused for its long answer.
     pub(crate) fn take_long(
         &mut self,
         terms: &Terms,

@@ -1,9 +1,9 @@
-//! Keeps a request for another node behind the requests that were mailed to the core of its slot.
+//! Keeps a request for another node behind the requests that were mailed to the shard of its slot.
 //!
-//! That core may hold such requests in its own gateway, for example until it has claimed the slot. So
-//! if the ring names another node for the slot later, this core first mails a *fence*. The other core
-//! returns the fence if it holds no request of this core on the slot. A fence that does not return
-//! is mailed again. Mail between two cores keeps its order, so the fence arrives after those requests.
+//! That shard may hold such requests in its own gateway, for example until it has claimed the slot. So
+//! if the ring names another node for the slot later, this shard first mails a *fence*. The other shard
+//! returns the fence if it holds no request of this shard on the slot. A fence that does not return
+//! is mailed again. Mail between two shards keeps its order, so the fence arrives after those requests.
 //!
 //! A read that waits in the owner counts as held, because it may return to the gateway.
 
@@ -50,9 +50,9 @@ impl Fences {
 }
 
 impl Gateway {
-    /// Whether an operation must not leave the node yet. Mails a fence if it waits for another core.
+    /// Whether an operation must not leave the node yet. Mails a fence if it waits for another shard.
     pub(super) fn hold_for_fence(&mut self, index: u16, cx: &mut Context<'_>) -> bool {
-        // These reads wait on this core itself, so the operation waits for them without a fence.
+        // These reads wait on this shard itself, so the operation waits for them without a fence.
         if self.operations.at(index).is_behind_reads(cx.owner) {
             return true;
         }
@@ -63,15 +63,15 @@ impl Gateway {
         };
         fences.count = fences.count.wrapping_add(1);
         let number = *fences.open.entry(slot).or_insert(fences.count);
-        let mail = Mail::Fence(self.core, Fence { slot, number });
-        cx.outbox.mail(slot.core(self.cores), mail);
+        let mail = Mail::Fence(self.shard, Fence { slot, number });
+        cx.outbox.mail(slot.shard(self.shards), mail);
         true
     }
 
-    /// Whether the fence of another core may return, because this core holds no request of that one on the slot.
+    /// Whether the fence of another shard may return, because this shard holds no request of that one on the slot.
     pub(crate) fn may_return_fence(&self, from: u8, fence: Fence, owner: &Owner) -> bool {
         let is_before = |it: &Operation| {
-            it.terms.asker.core() == from && it.slot_of_client() == Some(fence.slot)
+            it.terms.asker.shard() == from && it.slot_of_client() == Some(fence.slot)
         };
         // A straggler has no operation any more, but its write may still arrive after the next one.
         !self.operations.iter().any(is_before)

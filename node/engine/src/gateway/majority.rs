@@ -17,7 +17,7 @@ use crate::owner::Owner;
 pub(crate) struct Majority {
     /// In an open ring, strangers decide how many hosts there are.
     pub(crate) is_open: bool,
-    /// The hosts of this core's groups, and until when that list will do. It costs a pass over all slots.
+    /// The hosts of this shard's groups, and until when that list will do. It costs a pass over all slots.
     group_hosts: (Vec<NodeName>, Duration),
 }
 

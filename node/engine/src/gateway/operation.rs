@@ -196,7 +196,7 @@ impl Operation {
         self.ordering_key.and(self.task.request()?.slot)
     }
 
-    /// Whether earlier reads of its sequence wait in the `Owner` of this core. They may have to be repeated ahead of
+    /// Whether earlier reads of its sequence wait in the `Owner` of this shard. They may have to be repeated ahead of
     /// this operation, so it must neither leave the node nor take its client's only grant of room for a long answer.
     pub(super) fn is_behind_reads(&self, owner: &Owner) -> bool {
         let slot = self.slot_of_client();
@@ -460,7 +460,7 @@ pub(super) fn limit_ms(left: Duration, ahead_ms: u64, now: Now) -> u64 {
 
 #[derive(Debug, Default)]
 pub(super) struct Operations {
-    core: u8,
+    shard: u8,
     places: Vec<Place>,
     free: Vec<u16>,
     /// The generation of a new place.
@@ -483,10 +483,10 @@ struct Place {
 }
 
 impl Operations {
-    /// No operations. Their numbers will contain `core`.
-    pub(super) fn new(core: u8) -> Self {
+    /// No operations. Their numbers will contain `shard`.
+    pub(super) fn new(shard: u8) -> Self {
         Self {
-            core,
+            shard,
             ..Self::default()
         }
     }
@@ -523,7 +523,7 @@ impl Operations {
     /// answer finds no operation.
     pub(super) fn number_of(&self, index: u16) -> RequestId {
         let generation = self.places[usize::from(index)].generation;
-        RequestId::of(self.core, TAG_OPERATION, index, generation)
+        RequestId::of(self.shard, TAG_OPERATION, index, generation)
     }
 
     /// The request id of an attempt with this tag. The bit `DIRECT` forbids the peer to pass a write on.
@@ -677,7 +677,7 @@ const HOLD_MAX: Duration = Duration::from_millis(100);
 /// The most places that are kept when no operation is in progress.
 const PLACES_KEPT: usize = 4096;
 
-/// The most operations in progress on a core: a request id has 16 bits for the place.
+/// The most operations in progress on a shard: a request id has 16 bits for the place.
 pub const OPERATIONS_MAX: usize = 1 << 16;
 
 #[cfg(test)]
@@ -690,7 +690,7 @@ mod tests {
     fn operation() -> Operation {
         let terms = Terms {
             asker: Asker::Front {
-                core: 0,
+                shard: 0,
                 ticket: Ticket(1),
             },
             since: Duration::ZERO,
@@ -711,9 +711,9 @@ mod tests {
     fn a_request_is_passed_on_four_times_at_most() {
         let next = |tag: &u8| {
             let (mut passed, request) = (operation(), RequestId::of(0, *tag, 0, 0));
-            let (core, link) = (0, 0);
+            let (shard, link) = (0, 0);
             passed.terms.asker = Asker::Gateway(ReplyTo {
-                core,
+                shard,
                 link,
                 request,
             });
@@ -754,7 +754,7 @@ mod tests {
     fn a_number_dies_with_its_operation() {
         let mut operations = Operations::new(3);
         let first = insert(&mut operations);
-        assert_eq!((first.core(), first.tag()), (3, TAG_OPERATION));
+        assert_eq!((first.shard(), first.tag()), (3, TAG_OPERATION));
         operations.remove(first.instance());
         assert_eq!(operations.len(), 0);
         let second = insert(&mut operations);

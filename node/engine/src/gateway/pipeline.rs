@@ -237,7 +237,7 @@ impl Gateway {
         }
     }
 
-    /// Takes a client's read that has waited in the owner of this core, and repeats it after a pause. It is older than
+    /// Takes a client's read that has waited in the owner of this shard, and repeats it after a pause. It is older than
     /// all operations of its sequence, so it goes to the front.
     pub(crate) fn take_displaced(
         &mut self,

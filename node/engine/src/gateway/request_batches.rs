@@ -1,4 +1,4 @@
-//! The requests of one turn for one core of an owner travel as a request batch, which has one buffer, one time and one
+//! The requests of one turn for one shard of an owner travel as a request batch, which has one buffer, one time and one
 //! deadline for all of them.
 //!
 //! A request that depends on no other one, and whose owner is known, is only a *member* of its request batch, which
@@ -78,7 +78,7 @@ impl Gateway {
         let (slot, bytes) = (request.slot(), request.held_bytes());
         let ordering_key = self.order.ordering_key_of(asker, &request.key, slot)?;
         // A member leaves without regard to other requests. So no earlier one of its sequence may be in progress,
-        // either in this gateway or among the reads that wait in the owner of this core.
+        // either in this gateway or among the reads that wait in the owner of this shard.
         if is_for_broker(request)
             || self.holds_queue(ordering_key)
             || cx.owner.is_reading(asker, || slot)
@@ -174,7 +174,7 @@ impl Gateway {
         opens_in: Option<&Context<'_>>,
     ) -> Option<u64> {
         // A request batch encodes a request as it is, so it cannot serve a ring whose messages must lose the names of
-        // their keys. A slot that needs a fence may still have earlier requests in another core of this node.
+        // their keys. A slot that needs a fence may still have earlier requests in another shard of this node.
         if !self.capabilities.sends_names
             || bytes > batch::BYTES_FULL
             || self.fences.is_needed(slot)
@@ -185,20 +185,20 @@ impl Gateway {
             &self.slot_map.hosts[place].request_batches,
             &self.request_batches,
         );
-        let core = slot.core(last.len() as u8);
-        match last[usize::from(core)] {
+        let shard = slot.shard(last.len() as u8);
+        match last[usize::from(shard)] {
             Some(number)
                 if number >= request_batches.unsent
                     && !request_batches.get(number as u32)?.is_full() =>
             {
                 Some(number)
             }
-            _ => self.open_batch(place, core, opens_in?),
+            _ => self.open_batch(place, shard, opens_in?),
         }
     }
 
     #[inline(never)]
-    fn open_batch(&mut self, place: usize, core: u8, cx: &Context<'_>) -> Option<u64> {
+    fn open_batch(&mut self, place: usize, shard: u8, cx: &Context<'_>) -> Option<u64> {
         let (relay_delay, now) = (self.relay_delay(), cx.now);
         let (host, request_batches) = (&mut self.slot_map.hosts[place], &mut self.request_batches);
         if self.avoided.contains(&host.name) || cx.owner.on_probation.contains(&host.name) {
@@ -212,14 +212,14 @@ impl Gateway {
         self.sweep.expect(now.mono + prompt);
         let number = request_batches.first + request_batches.request_batches.len() as u64;
         let (mut frame, requests) = request_batches.spare.pop().unwrap_or_default();
-        // The id in the frame's header names the owner's core. The ids of the members name the request batch instead,
+        // The id in the frame's header names the owner's shard. The ids of the members name the request batch instead,
         // and their places in it.
-        let id = RequestId::of(self.core, TAG_MEMBER, core.into(), 0);
+        let id = RequestId::of(self.shard, TAG_MEMBER, shard.into(), 0);
         request_batch::begin(&mut frame, id);
         request_batches.held_bytes += frame.len();
         request_batches.filter.resize(FILTER_WORDS, 0);
         request_batches.request_batches.push_back(RequestBatch {
-            id: RequestId::of(self.core, TAG_MEMBER | DIRECT, 0, number as u32),
+            id: RequestId::of(self.shard, TAG_MEMBER | DIRECT, 0, number as u32),
             host: host.name.clone(),
             since: now,
             limits_ms: timeouts.map(|it| limit_ms(it, ahead_ms, now)),
@@ -227,7 +227,7 @@ impl Gateway {
             requests,
             members: 0,
         });
-        Some(*host.request_batches[usize::from(core)].insert(number))
+        Some(*host.request_batches[usize::from(shard)].insert(number))
     }
 
     /// No further request joins the present request batches for a host.
@@ -372,7 +372,7 @@ impl RequestBatch {
     pub(super) fn request_of(&self, member: &Member) -> Request<&[u8]> {
         let entry = request_batch::entries(&self.frame[member.at as usize..]).next();
         let request = entry.and_then(|it| it.request());
-        request.expect("this core has encoded it")
+        request.expect("this shard has encoded it")
     }
 
     const fn id_of(&self, index: usize) -> RequestId {

@@ -69,7 +69,7 @@ impl Gateway {
     /// it may have passed them on.
     pub(crate) fn handle_down(&mut self, host: &NodeName, is_dead: bool, cx: &mut Context<'_>) {
         // This forgets the peer's open request batches too.
-        self.slot_map.set_cores(host, 0);
+        self.slot_map.set_shards(host, 0);
         self.sending.remove(host);
         for index in self.operations_at(host, cx.router) {
             let operation = self.operations.at(index);
@@ -124,7 +124,7 @@ impl Gateway {
         peers.cloned().collect()
     }
 
-    /// Ends the pauses of the requests whose slots this core serves by now.
+    /// Ends the pauses of the requests whose slots this shard serves by now.
     pub(crate) fn wake_served(&mut self, is_served: impl Fn(Slot) -> bool) {
         self.wake(|it| matches!(&it.task, Task::Request(it) if it.slot.is_some_and(&is_served)));
     }
@@ -216,7 +216,7 @@ impl Gateway {
         let operation = self.attempt(index, self.name.clone(), cx.router, cx.now);
         let deadline = operation.terms.deadline;
         let reply = ReplyTo {
-            core: self.core,
+            shard: self.shard,
             link: Origin::Gateway.link(),
             request: self.operations.number_of(index),
         };

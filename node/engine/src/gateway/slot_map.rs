@@ -17,23 +17,23 @@ pub(crate) struct SlotMap {
 
 pub(super) struct Host {
     pub(super) name: NodeName,
-    /// The number of the last request batch for each of its cores. Further requests may join that batch until it is
+    /// The number of the last request batch for each of its shards. Further requests may join that batch until it is
     /// sent.
     pub(super) request_batches: Vec<Option<u64>>,
 }
 
 impl SlotMap {
-    /// Takes the number of a host's cores when a path to it is up. With 0, the host is forgotten.
-    pub(crate) fn set_cores(&mut self, name: &NodeName, cores: u8) {
+    /// Takes the number of a host's shards when a path to it is up. With 0, the host is forgotten.
+    pub(crate) fn set_shards(&mut self, name: &NodeName, shards: u8) {
         if let Some(place) = self.place(name) {
             self.hosts.swap_remove(place);
             // The removal has given another host this place, so the cached places could name the wrong host.
             self.places.clear();
         }
-        if cores > 0 {
+        if shards > 0 {
             self.hosts.push(Host {
                 name: name.clone(),
-                request_batches: vec![None; cores.into()],
+                request_batches: vec![None; shards.into()],
             });
         }
     }

@@ -26,8 +26,8 @@ pub(super) struct Stragglers(BTreeMap<OrderingKey, Vec<Straggler>>);
 struct Straggler {
     /// The id of the write, with the time limit of the attempt.
     id: WriteId,
-    /// The core of its client, by which a fence finds it together with `slot`.
-    core: u8,
+    /// The shard of its client, by which a fence finds it together with `slot`.
+    shard: u8,
     slot: Slot,
     /// The only host that can apply it, whose death ends the wait. `None` if that host may pass it on.
     host: Option<NodeName>,
@@ -75,7 +75,7 @@ impl Gateway {
         let (ordering_key, request) = operation.in_sequence();
         let straggler = Straggler {
             id: request.write_id().expect("a write has an id"),
-            core: operation.terms.asker.core(),
+            shard: operation.terms.asker.shard(),
             slot: request.key.slot(),
             host: is_direct.then(|| peer.clone()),
             until,
@@ -128,12 +128,12 @@ impl Stragglers {
         !self.is_empty() && self.0.contains_key(&ordering_key)
     }
 
-    /// Whether any client of a core has a straggler on a slot.
-    pub(super) fn has_slot(&self, core: u8, slot: Slot) -> bool {
+    /// Whether any client of a shard has a straggler on a slot.
+    pub(super) fn has_slot(&self, shard: u8, slot: Slot) -> bool {
         self.0
             .values()
             .flatten()
-            .any(|it| it.core == core && it.slot == slot)
+            .any(|it| it.shard == shard && it.slot == slot)
     }
 
     /// A read has found the record of a write. The write was sent only once, so no attempt of it is still on its way.

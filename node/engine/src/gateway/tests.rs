@@ -17,14 +17,14 @@ use crate::request::Ticket;
 use crate::testnet::{Hold, Plan, TestNet};
 
 /// Three hosts with the settings of `init`, or with `minority = serve`, which repeats lost writes.
-fn plan(needs_majority: bool, cores: u8) -> Plan {
+fn plan(needs_majority: bool, shards: u8) -> Plan {
     match needs_majority {
-        true => Plan::new(3, cores),
-        false => Plan::without_init(3, cores),
+        true => Plan::new(3, shards),
+        false => Plan::without_init(3, shards),
     }
 }
 
-/// A ring of two cores each, and a key whose owner the gateway knows.
+/// A ring of two shards each, and a key whose owner the gateway knows.
 fn ring(needs_majority: bool, nth_key: usize) -> (TestNet, Key) {
     let mut net = plan(needs_majority, 2).found();
     let key = net.keys_of(OWNER.0)[nth_key];
@@ -128,7 +128,7 @@ fn the_next_write_of_the_client_waits_for_the_outcome() {
     assert_eq!(value(&mut net, key).as_deref(), Some(&b"second"[..]));
 }
 
-/// The keys differ in the core that has them.
+/// The keys differ in the shard that has them.
 #[test]
 fn the_gateway_asks_its_own_node_if_that_has_inherited_the_key() {
     for nth_key in 0..6 {

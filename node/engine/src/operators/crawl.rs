@@ -31,8 +31,8 @@ pub(super) struct Crawl {
 #[derive(Clone, Debug)]
 struct Question {
     member: Peer,
-    /// The core whose summary is wanted; `None` if the neighbours are.
-    core: Option<u8>,
+    /// The shard whose summary is wanted; `None` if the neighbours are.
+    shard: Option<u8>,
     until: Duration,
 }
 
@@ -65,24 +65,24 @@ impl Crawl {
         if self.asked.len() >= QUESTIONS_MAX {
             return None;
         }
-        let (member, core) = match self.waiting.pop_first() {
+        let (member, shard) = match self.waiting.pop_first() {
             Some((_, member)) => (member, None),
             None => {
-                let (member, core) = self.summaries.poll_core()?;
-                (member, Some(core))
+                let (member, shard) = self.summaries.poll_core()?;
+                (member, Some(shard))
             }
         };
         let id = ids.issue();
-        let instance = core.unwrap_or_default().into();
-        let request = RequestId::of(id.core(), id.tag(), instance, id.sequence());
+        let instance = shard.unwrap_or_default().into();
+        let request = RequestId::of(id.shard(), id.tag(), instance, id.sequence());
         let vnode = member.vnode();
-        let message = match core {
+        let message = match shard {
             None => Message::GetNeighbours(GetNeighbours { vnode }),
             Some(_) => Message::GetSummary,
         };
         let question = Question {
             member: member.clone(),
-            core,
+            shard,
             until: now.mono + TIMEOUT,
         };
         self.asked.insert(request, question);
@@ -99,7 +99,7 @@ impl Crawl {
             Entry::Occupied(it) if it.get().member.name() == from => it.remove(),
             _ => return,
         };
-        match (question.core, answer) {
+        match (question.shard, answer) {
             (None, Message::Neighbours(neighbours)) if neighbours.member == question.member => {
                 self.found
                     .insert(question.member.id(), named("member", &neighbours));
@@ -110,9 +110,9 @@ impl Crawl {
                 self.found
                     .insert(question.member.id(), silent(&question.member)),
             ),
-            (Some(core), Message::Summary(summary)) => {
+            (Some(shard), Message::Summary(summary)) => {
                 self.summaries
-                    .handle_answer(&question.member, core, &summary);
+                    .handle_answer(&question.member, shard, &summary);
             }
             (Some(_), _) => {}
         }
@@ -140,7 +140,7 @@ impl Crawl {
     /// Whether every member that was named has answered or was given up.
     pub(super) fn has_members(&self) -> bool {
         let mut asked = self.asked.values();
-        self.waiting.is_empty() && asked.all(|question| question.core.is_some())
+        self.waiting.is_empty() && asked.all(|question| question.shard.is_some())
     }
 
     /// Whether every question has an answer or was given up.
@@ -164,7 +164,7 @@ impl Crawl {
         let found = &mut self.found;
         self.asked.retain(|_, question| {
             let over = ended(question);
-            if over && question.core.is_none() {
+            if over && question.shard.is_none() {
                 found.insert(question.member.id(), silent(&question.member));
             }
             !over

@@ -1,4 +1,4 @@
-//! Questions to single cores of other hosts about their slots in doubt.
+//! Questions to single shards of other hosts about their slots in doubt.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,14 +8,14 @@ use proto::peer::NodeName;
 
 use crate::request::Ticket;
 
-/// An operator's question to one core of a host.
+/// An operator's question to one shard of a host.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Inquiry {
     /// The host.
     pub host: NodeName,
-    /// Its core.
-    pub core: u8,
-    /// Whether the core also gives up the hosts that its slots wait for.
+    /// Its shard.
+    pub shard: u8,
+    /// Whether the shard also gives up the hosts that its slots wait for.
     pub accepts_loss: bool,
 }
 
@@ -35,7 +35,7 @@ impl Inquiries {
 
     pub(crate) fn begin(&mut self, ticket: Ticket, inquiry: &Inquiry, now: Duration) -> RequestId {
         let id = self.ids.issue();
-        let id = RequestId::of(id.core(), id.tag(), inquiry.core.into(), id.sequence());
+        let id = RequestId::of(id.shard(), id.tag(), inquiry.shard.into(), id.sequence());
         self.open
             .insert((id, inquiry.host.clone()), (ticket, now + TIMEOUT));
         id

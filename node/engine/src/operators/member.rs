@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 pub struct RingStatus {
     /// Every virtual node of this node.
     pub members: Vec<RingMember>,
-    /// Peers this core has measured: smoothed round trip and timeout in microseconds.
+    /// Peers this shard has measured: smoothed round trip and timeout in microseconds.
     pub peers: Vec<PeerStatus>,
     /// Routing view epoch: grows with every change of neighbours or fingers.
     pub epoch: u64,
@@ -245,7 +245,7 @@ impl From<&Peer> for MemberName {
     }
 }
 
-/// The latency of a peer, as this core has measured it.
+/// The latency of a peer, as this shard has measured it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PeerStatus {
     /// The peer, `host:port`.

@@ -1,4 +1,4 @@
-//! Asks each core of the hosts that a crawl has found for its summary, and adds the answers up.
+//! Asks each shard of the hosts that a crawl has found for its summary, and adds the answers up.
 
 use std::collections::BTreeMap;
 
@@ -10,9 +10,9 @@ use super::member::{HostStatus, RingMember};
 #[derive(Debug, Default)]
 pub(super) struct Summaries {
     pub(super) are_wanted: bool,
-    /// The cores that have to be asked, each with a member of its host.
+    /// The shards that have to be asked, each with a member of its host.
     waiting: Vec<(Peer, u8)>,
-    /// The number of cores of each host that have answered, and the sum of their answers.
+    /// The number of shards of each host that have answered, and the sum of their answers.
     found: BTreeMap<String, (u8, Summary)>,
 }
 
@@ -26,15 +26,15 @@ impl Summaries {
             });
     }
 
-    /// The next core to ask, and a member of its host.
+    /// The next shard to ask, and a member of its host.
     pub(super) fn poll_core(&mut self) -> Option<(Peer, u8)> {
         self.waiting.pop_if(|_| self.are_wanted)
     }
 
-    /// Notes the answer of a core. The first one tells how many cores the host has.
-    pub(super) fn handle_answer(&mut self, member: &Peer, core: u8, summary: &Summary) {
-        if core == 0 {
-            let others = (1..summary.cores).map(|core| (member.clone(), core));
+    /// Notes the answer of a shard. The first one tells how many shards the host has.
+    pub(super) fn handle_answer(&mut self, member: &Peer, shard: u8, summary: &Summary) {
+        if shard == 0 {
+            let others = (1..summary.shards).map(|shard| (member.clone(), shard));
             self.waiting.extend(others);
         }
         if let Some((answers, sum)) = self.found.get_mut(member.name().as_str()) {
@@ -51,11 +51,11 @@ impl Summaries {
         !self.are_wanted || self.waiting.is_empty()
     }
 
-    /// Adds the status of each host to the first of its members, if all its cores have answered.
+    /// Adds the status of each host to the first of its members, if all its shards have answered.
     pub(super) fn add_to(mut self, members: &mut [RingMember]) {
         for member in members {
             let found = self.found.remove(&member.node);
-            let whole = found.filter(|(answers, sum)| *answers > 0 && *answers == sum.cores);
+            let whole = found.filter(|(answers, sum)| *answers > 0 && *answers == sum.shards);
             member.host = whole.map(|(_, sum)| HostStatus::from(&sum));
         }
     }

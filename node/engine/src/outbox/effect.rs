@@ -1,4 +1,4 @@
-//! The effects of a core. `runtime::shell` carries them out, and in simulations a simulated shell.
+//! The effects of a shard. `runtime::shell` carries them out, and in simulations a simulated shell.
 
 use std::time::Duration;
 
@@ -15,30 +15,30 @@ use crate::values::Answers;
 /// One effect. The shell matches every variant; it decides nothing.
 #[derive(Debug)]
 pub enum Effect {
-    /// Send whole frames to a peer over this core's own link, which the shell dials if there is
+    /// Send whole frames to a peer over this shard's own link, which the shell dials if there is
     /// none. If the link cannot be made or breaks, the shell calls `Core::handle_unreachable`.
     Send { to: NodeName, frames: Vec<u8> },
-    /// End this core's own link to a peer if the peer's kernel has not acknowledged what was sent
+    /// End this shard's own link to a peer if the peer's kernel has not acknowledged what was sent
     /// for so long. It must not be delivered any more.
     EndIfStuck {
         peer: NodeName,
         /// The time since the peer was asked.
         silence: Duration,
     },
-    /// Send whole frames on a link that this core has accepted. If the link has ended, drop them.
+    /// Send whole frames on a link that this shard has accepted. If the link has ended, drop them.
     Reply { link: u64, frames: Vec<u8> },
-    /// Answer requests that clients sent to this core's own servers.
+    /// Answer requests that clients sent to this shard's own servers.
     Answers(Answers),
-    /// The answer to a read that another core serves has to wait for that core's disk.
+    /// The answer to a read that another shard serves has to wait for that shard's disk.
     Later(Ticket),
-    /// Give a message of a broker to the subscribers on this core.
+    /// Give a message of a broker to the subscribers on this shard.
     Push(Vec<u8>),
     /// Answer an operator.
     Admin { ticket: Ticket, answer: AdminAnswer },
-    /// Put all mail of a turn into the mailbox of another core. If there is no room, the shell
+    /// Put all mail of a turn into the mailbox of another shard. If there is no room, the shell
     /// returns the mail with `Core::handle_returned_parcel`.
     Mail { to: u8, parcel: Parcel },
-    /// Carry out a job on the disk, in the folder of this core's shard, and report its end to
+    /// Carry out a job on the disk, in the folder of this shard's shard, and report its end to
     /// `Core::handle_disk`.
     Disk(DiskJob),
     /// Make the levels durable before any later effect is carried out: this one for format 3, and

@@ -1,5 +1,5 @@
-//! Messages between the cores of one node. They are moved, never shared. The shell delivers all
-//! mail that a turn has for a core at once.
+//! Messages between the shards of one node. They are moved, never shared. The shell delivers all
+//! mail that a turn has for a shard at once.
 
 use std::collections::BTreeSet;
 
@@ -21,20 +21,20 @@ use crate::request::{Asker, Terms, Ticket};
 use crate::values::{Answers, Span, Values, give_room};
 use proto::message::level::Format;
 
-/// All that a core has for another one at the end of a turn.
+/// All that a shard has for another one at the end of a turn.
 #[derive(Debug, Default)]
 pub struct Parcel {
     /// Mail of all kinds, in its order.
     pub(crate) mail: Vec<Mail>,
     /// The entries of the request batches in `mail`, and the values of its answers.
     pub(crate) values: Values,
-    /// Answers to requests of the receiving core's own servers.
+    /// Answers to requests of the receiving shard's own servers.
     pub(crate) answers: Answers,
     /// A parcel that has only answers needs no place, because a visit may overtake it.
     pub(crate) place: Option<Place>,
 }
 
-/// The place of a parcel among those from one core to another, counted from 1.
+/// The place of a parcel among those from one shard to another, counted from 1.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Place {
     pub(crate) from: u8,
@@ -77,7 +77,7 @@ impl Parcel {
         request_batch::append(&mut self.values.0, id, 0, request);
     }
 
-    /// Begins to load the requests and answers from the cache of the sending core.
+    /// Begins to load the requests and answers from the cache of the sending shard.
     pub fn prefetch(&self) {
         prefetch_start(&self.values.0);
         self.answers.prefetch();
@@ -98,7 +98,7 @@ impl Parcel {
 
 #[derive(Debug)]
 pub(crate) enum Mail {
-    /// A frame that arrived on a link of the sending core but concerns the receiving one.
+    /// A frame that arrived on a link of the sending shard but concerns the receiving one.
     Frame {
         reply: ReplyTo,
         /// The name in the sender's certificate.
@@ -108,11 +108,11 @@ pub(crate) enum Mail {
         header: Header,
         body: Vec<u8>,
     },
-    /// Frames for a link that the receiving core holds.
+    /// Frames for a link that the receiving shard holds.
     Reply { link: u64, frames: Vec<u8> },
-    /// Requests on keys of the receiving core.
+    /// Requests on keys of the receiving shard.
     RequestBatch(RequestBatch),
-    /// The answer to a request that came over a link, which the receiving core sends on.
+    /// The answer to a request that came over a link, which the receiving shard sends on.
     Answer { asker: Asker, answer: Answer<Span> },
     /// The answer to a request comes later, because it has to wait for the disk.
     Later(Ticket),
@@ -120,7 +120,7 @@ pub(crate) enum Mail {
     Room(RoomEvent),
     /// The end of that wait, and whether the client still wants the answer.
     Grant(Demand, bool),
-    /// A message of a broker for the subscribers on the receiving core.
+    /// A message of a broker for the subscribers on the receiving shard.
     Push(Vec<u8>),
     /// The mailbox had no room for records of a stream, which belong to these slots.
     Missed(ReplyTo, proto::message::stream::Span, Vec<Slot>),
@@ -128,31 +128,31 @@ pub(crate) enum Mail {
     Forwarder(NodeName),
     /// This host founds a ring with the votes of others.
     Voted,
-    /// The slots of the sending core wait for a second host no longer.
+    /// The slots of the sending shard wait for a second host no longer.
     Seconded,
     /// A host is about to leave the ring.
     Leaving(NodeName),
-    /// All hosts that have left for good or were forgotten, as the roster of core 0 has them now.
+    /// All hosts that have left for good or were forgotten, as the roster of shard 0 has them now.
     Gone(BTreeSet<NodeName>),
     /// The level of a format has risen.
     Level(Format, FormatLevel),
-    /// The fence of the core with this number, on its way to the core of its slot or back.
+    /// The fence of the shard with this number, on its way to the shard of its slot or back.
     Fence(u8, Fence),
-    /// A finding of another core's failure detector.
+    /// A finding of another shard's failure detector.
     Rumour(Rumour),
-    /// `Found` or `LookupFailed`, for a lookup that the receiving core has begun.
+    /// `Found` or `LookupFailed`, for a lookup that the receiving shard has begun.
     LookupEnd(Box<Message<'static>>),
-    /// The time of the node, as core 0 has decided it.
+    /// The time of the node, as shard 0 has decided it.
     Clock(Verdict),
-    /// The core in the id wants a page of the receiving core's keys.
+    /// The shard in the id wants a page of the receiving shard's keys.
     Scan(RequestId, Scan),
     /// The answer to `Scan`.
     Page(RequestId, Page),
     /// Further hosts are about to join. This comes before the first view in which the node is a member.
     Joiners(Joiners),
-    /// The routing view that core 0 publishes.
+    /// The routing view that shard 0 publishes.
     View(SharedView),
-    /// Close a link that the receiving core holds: its peer broke the rules.
+    /// Close a link that the receiving shard holds: its peer broke the rules.
     Close {
         link: u64,
         /// Why, for the log and the peer.
@@ -160,7 +160,7 @@ pub(crate) enum Mail {
     },
 }
 
-/// A fence of a core. `number` tells it from earlier ones of its slot.
+/// A fence of a shard. `number` tells it from earlier ones of its slot.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Fence {
     pub(crate) slot: Slot,

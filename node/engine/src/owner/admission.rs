@@ -1,4 +1,4 @@
-//! The one question that a core asks about each request: which way does it take from here?
+//! The one question that a shard asks about each request: which way does it take from here?
 
 use proto::message::{Action, Edit, FailureCode, ReplyTo, Request};
 use proto::peer::{NodeName, Peer};
@@ -10,23 +10,23 @@ use super::room::SHORT_ANSWER_BYTES;
 use super::{Owner, Serving};
 use crate::request::Asker;
 
-/// The place from which a request comes to a core.
+/// The place from which a request comes to a shard.
 #[derive(Clone, Copy)]
 pub(crate) enum Source<'a> {
-    /// A client of this core, or a node that cannot reach the owner.
+    /// A client of this shard, or a node that cannot reach the owner.
     Client,
     /// The gateway of another node.
     Peer(&'a NodeName),
-    /// Another core of this node.
+    /// Another shard of this node.
     Mail,
-    /// The gateway of this core, where it has waited.
+    /// The gateway of this shard, where it has waited.
     Retry,
 }
 
 pub(crate) enum Way {
-    /// This core carries it out now.
+    /// This shard carries it out now.
     Serve(Probe),
-    /// This other core of the node has its slot.
+    /// This other shard of the node has its slot.
     Mail(u8),
     /// The gateway sends it to the owner, behind the earlier requests of its connection.
     Forward,
@@ -67,7 +67,7 @@ impl Owner {
             (Source::Client, _) if self.serving(request) != Serving::Here || is_behind(request) => {
                 return Way::Forward;
             }
-            // A key with a probe is known to be this core's.
+            // A key with a probe is known to be this shard's.
             (Source::Peer(from), Asker::Gateway(reply)) if probe.is_none() => {
                 match self.serving(request) {
                     Serving::NotYet => return Way::Refuse(Refusal::Failed(FailureCode::NotMember)),
@@ -83,9 +83,9 @@ impl Owner {
             }
             _ => {}
         }
-        let core = self.core_of(request);
-        if core != self.config.core {
-            return Way::Mail(core);
+        let shard = self.shard_of(request);
+        if shard != self.config.shard {
+            return Way::Mail(shard);
         }
         let probe = probe.unwrap_or_else(|| self.shard.prepare(&request.key));
         let may_wait = asker.is_client() || matches!(source, Source::Retry);
@@ -104,7 +104,7 @@ impl Owner {
         }
     }
 
-    /// The way of a request that this core cannot serve now, mostly because another host does.
+    /// The way of a request that this shard cannot serve now, mostly because another host does.
     #[cold]
     pub(crate) fn way_around(&self, asker: &Asker, request: &mut Request<&[u8]>, now: Now) -> Way {
         match self.former_host(request.slot(), now) {
@@ -120,7 +120,7 @@ impl Owner {
     #[inline(always)]
     fn is_ready(&mut self, request: &Request<&[u8]>, probe: Probe, now: Now) -> bool {
         let waits_for_log = request.is_write() && self.shard().is_backed_up(request.held_bytes());
-        // The front of another core cannot see that the owner is full. A confirmed read waits there too.
+        // The front of another shard cannot see that the owner is full. A confirmed read waits there too.
         let waits_for_room = match request.is_write() {
             true => {
                 request.held_bytes() > SHORT_ANSWER_BYTES && !self.has_room(request.held_bytes())
@@ -156,7 +156,7 @@ impl Owner {
         self.replica.server(slot, next).cloned()
     }
 
-    /// Whether this core has the newest record of the key in memory. If not, the disk has it at
+    /// Whether this shard has the newest record of the key in memory. If not, the disk has it at
     /// this moment, and a change has to be tried again.
     #[inline(always)]
     pub(crate) fn can_run(&mut self, request: &Request<&[u8]>, probe: Probe, now: Now) -> bool {

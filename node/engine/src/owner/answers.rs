@@ -9,16 +9,16 @@ use storage::store::PutError;
 use storage::store::record::{RecordRef, TIME_MS_MAX};
 use storage::wal::log::{AppendError, Dropped};
 
-/// The result of a read that was tried on this core only.
+/// The result of a read that was tried on this shard only.
 #[derive(Debug)]
 pub enum LocalRead<'a> {
     /// The value.
     Value(RecordRef<'a>),
-    /// This core has the key's slot and no value.
+    /// This shard has the key's slot and no value.
     Absent,
-    /// This core has the key's slot, and the read has to wait for a write or a confirmation, or finds a hash.
+    /// This shard has the key's slot, and the read has to wait for a write or a confirmation, or finds a hash.
     Pending,
-    /// Another core of this node has the key's slot.
+    /// Another shard of this node has the key's slot.
     Near(Slot),
     /// Another node has the key's slot, or this one cannot tell.
     Elsewhere(Slot),

@@ -117,7 +117,7 @@ impl Owner {
         }
     }
 
-    /// Tells the broker in which term this core serves the hub.
+    /// Tells the broker in which term this shard serves the hub.
     pub(crate) fn note_tenure(&mut self, now: Now) {
         let (replica, slot) = (&self.replica, HUB.slot());
         self.broker

@@ -1,4 +1,4 @@
-//! The copies of this core's records on other hosts. The owner passes messages to [`Replica`], and
+//! The copies of this shard's records on other hosts. The owner passes messages to [`Replica`], and
 //! lets requests wait until enough hosts have a write.
 
 use std::collections::BTreeSet;
@@ -75,7 +75,7 @@ impl Owner {
         self.replica.hurry(slot, &mut self.shard, now);
     }
 
-    /// Takes the number of requests that the core has had so far.
+    /// Takes the number of requests that the shard has had so far.
     pub(crate) fn note_requests(&mut self, requests: u64, now: Now) {
         if std::mem::replace(&mut self.requests_seen, requests) != requests {
             self.replica.note_clients(now);
@@ -243,7 +243,7 @@ impl Owner {
     pub(crate) fn handle_round(&mut self, probe: &RoundProbe, now: Now) -> RoundAnswer {
         self.replica.handle_round(
             probe,
-            (self.config.core, self.config.cores),
+            (self.config.shard, self.config.shards),
             &mut self.shard,
             now,
         )
@@ -309,14 +309,14 @@ impl Owner {
         self.steer_copies(|it, shard| it.handle_zone(host, zone, shard, now));
     }
 
-    /// This core did not run for some time: see [`Replica::handle_pause`].
+    /// This shard did not run for some time: see [`Replica::handle_pause`].
     pub fn handle_pause(&mut self, now: Now) {
         self.settling.handle_pause(now.mono);
         self.expect_merge(now);
         self.steer_copies(|it, shard| it.handle_pause(shard, now));
     }
 
-    /// The running cores of a host can lose all neighbours while one core stands still. Alone, the
+    /// The running shards of a host can lose all neighbours while one shard stands still. Alone, the
     /// host would claim its slots without catching up, and so fail the writes of their present owners.
     fn expect_merge(&mut self, now: Now) {
         if self.view.hops.is_empty()

@@ -1,4 +1,4 @@
-//! Watches the unfinished jobs of a core's disk, and tells a disk that hangs from a busy one: a busy
+//! Watches the unfinished jobs of a shard's disk, and tells a disk that hangs from a busy one: a busy
 //! disk still finishes jobs.
 
 use std::time::Duration;
@@ -63,8 +63,8 @@ impl DiskWatch {
         job.is_write.then_some(job.since)
     }
 
-    /// The state at this time. The second wait begins only when the core has noticed the end of the
-    /// first, so that a core which was paused reads its results before it blames the disk.
+    /// The state at this time. The second wait begins only when the shard has noticed the end of the
+    /// first, so that a shard which was paused reads its results before it blames the disk.
     #[inline]
     pub(super) fn judge(
         &mut self,
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_of_the_core_is_no_hang() {
+    fn a_pause_of_the_shard_is_no_hang() {
         let mut watch = DiskWatch::default();
         watch.start_at(0, 0);
         assert_eq!([60_000, 60_001].map(|ms| watch.state_at(ms)), [Late, Late]);

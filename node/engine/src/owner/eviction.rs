@@ -137,7 +137,7 @@ impl Owner {
             };
             if let Some(host) = owner.filter(|_| total < SAMPLE_MIN) {
                 shares
-                    .entry((host.clone(), slot.core(self.replica.cores_of(host))))
+                    .entry((host.clone(), slot.shard(self.replica.shards_of(host))))
                     .or_insert((slot, 0))
                     .1 += 1;
                 total += 1;
@@ -149,11 +149,11 @@ impl Owner {
         for ((host, _), (slot, share)) in shares {
             let evict = Evict {
                 bytes: u32::try_from(bytes * share / total as u64).unwrap_or(u32::MAX),
-                cores: self.config.cores,
+                shards: self.config.shards,
                 is_urgent: is_urgent && host != own,
             };
             if host == own {
-                self.handle_demand(&own, self.config.core, evict, now);
+                self.handle_demand(&own, self.config.shard, evict, now);
             } else {
                 self.evictor.demands.push((host, slot, evict));
             }
@@ -161,8 +161,8 @@ impl Owner {
     }
 
     /// Evicts for a shard of a host, unless that shard has not seen the last evictions yet.
-    pub(crate) fn handle_demand(&mut self, host: &NodeName, core: u8, evict: Evict, now: Now) {
-        let requester = (host.clone(), core);
+    pub(crate) fn handle_demand(&mut self, host: &NodeName, shard: u8, evict: Evict, now: Now) {
+        let requester = (host.clone(), shard);
         let is_early = self
             .evictor
             .last_evictions
@@ -195,7 +195,7 @@ impl Owner {
 
     fn choose_victims(
         &mut self,
-        (host, core): &(NodeName, u8),
+        (host, shard): &(NodeName, u8),
         evict: Evict,
         now: Now,
     ) -> Vec<Key> {
@@ -206,7 +206,7 @@ impl Owner {
         self.sample_values(&mut cursor, now, |record| {
             let slot = record.key.slot();
             if self.serves(|| slot)
-                && slot.core(evict.cores) == *core
+                && slot.shard(evict.shards) == *shard
                 && (is_own || self.replica.is_in_sync(slot, host))
             {
                 let probe = self.shard.store().probe(&record.key);

@@ -22,7 +22,7 @@ pub(crate) struct Memberships {
     distrust_ticket: u64,
     /// When to check again whether such a log has caught up in a ring without ranks.
     distrust_check_at: Option<Duration>,
-    /// A random number of this core and process.
+    /// A random number of this shard and process.
     tie: u64,
     /// Whether this host has founded the ring. It logs the memberships only when it meets another host,
     /// and again if it has crashed at that moment.
@@ -43,7 +43,7 @@ impl Memberships {
         }
     }
 
-    /// A core may hear of the founding after a higher level.
+    /// A shard may hear of the founding after a higher level.
     pub(super) fn handle_level(
         &mut self,
         level: FormatLevel,

@@ -35,7 +35,7 @@ pub(crate) fn program_in<'a>(entry: &Entry<'a>) -> Option<&'a [u8]> {
 }
 
 impl Owner {
-    /// The reply to the query of a client of this core, unless it has to wait. `key` is one of its keys. Like
+    /// The reply to the query of a client of this shard, unless it has to wait. `key` is one of its keys. Like
     /// [`Owner::read_local`], it has no effect but that a round may become due.
     #[inline]
     pub(crate) fn query_local(
@@ -51,7 +51,7 @@ impl Owner {
         Some((&self.queries.reply, cost))
     }
 
-    /// The encoded outcome of a query that another core or node has sent as a program, unless it has to wait.
+    /// The encoded outcome of a query that another shard or node has sent as a program, unless it has to wait.
     pub(crate) fn query_for(
         &mut self,
         terms: &Terms,
@@ -78,7 +78,7 @@ impl Owner {
         Some((&self.queries.outcome, cost))
     }
 
-    /// Counts a query that is answered. That of another core or node has `terms`.
+    /// Counts a query that is answered. That of another shard or node has `terms`.
     #[inline]
     pub(crate) fn count_query(&mut self, terms: Option<&Terms>, cost: Cost, now: Now) {
         let [misses, hits] = cost.reads;

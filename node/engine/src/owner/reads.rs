@@ -25,13 +25,13 @@ pub struct ReadCounts {
     pub leased: u64,
     /// They have waited for a round.
     pub confirmed: u64,
-    /// Another core has served them in a visit. They may count as leased too.
+    /// Another shard has served them in a visit. They may count as leased too.
     pub visited: u64,
 }
 
 impl Owner {
-    /// The fast path of a read. It succeeds if this core has the key's slot, and the read need not wait.
-    /// Its only effect is that a round may become due. The read of another core or node has `terms`, and
+    /// The fast path of a read. It succeeds if this shard has the key's slot, and the read need not wait.
+    /// Its only effect is that a round may become due. The read of another shard or node has `terms`, and
     /// succeeds only if its answer needs no room.
     #[inline(always)]
     pub(crate) fn read_local(
@@ -67,7 +67,7 @@ impl Owner {
         found.map_or(LocalRead::Absent, LocalRead::Value)
     }
 
-    /// The fast path for the read of another core or node. Returns the record or its absence, unless the
+    /// The fast path for the read of another shard or node. Returns the record or its absence, unless the
     /// read has to wait.
     #[inline(always)]
     pub(crate) fn read_for(
@@ -92,7 +92,7 @@ impl Owner {
         Some(found.map_or(0, |it| it.value.len())).filter(|it| *it <= self.room.short_bytes)
     }
 
-    /// Whether this core serves a key, and its committed value may be shown at once. A round may become due.
+    /// Whether this shard serves a key, and its committed value may be shown at once. A round may become due.
     #[inline(always)]
     pub(super) fn may_read_now(&mut self, located: &Located, key: &Key, now: Now) -> bool {
         let Some(probe) = located.probe() else {
@@ -210,13 +210,13 @@ impl Owner {
         self.queue(asker, slot).is_some()
     }
 
-    /// Whether any connection of a core has reads of a slot that wait here.
-    pub(crate) fn is_reading_for(&self, core: u8, slot: Slot) -> bool {
+    /// Whether any connection of a shard has reads of a slot that wait here.
+    pub(crate) fn is_reading_for(&self, shard: u8, slot: Slot) -> bool {
         self.replies.queues.may_have(|| slot)
             && self
                 .replies
                 .tails(slot)
-                .any(|it| it.terms.asker.core() == core)
+                .any(|it| it.terms.asker.shard() == shard)
     }
 
     /// Whether a client's write has to wait for reads, which would see it if they were repeated. Their end

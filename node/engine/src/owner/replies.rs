@@ -391,7 +391,7 @@ mod tests {
     fn terms(deadline_s: usize) -> Terms {
         Terms {
             asker: Asker::Front {
-                core: 0,
+                shard: 0,
                 ticket: Ticket(0),
             },
             since: Duration::ZERO,

@@ -74,7 +74,7 @@ impl Room {
         if is_cut { 1 } else { bytes }
     }
 
-    /// Takes the room for an answer that goes straight into a connection of this core.
+    /// Takes the room for an answer that goes straight into a connection of this shard.
     #[inline]
     pub(super) fn take_local(&mut self, bytes: usize) -> bool {
         bytes <= self.short_bytes || subtract(&mut self.of_turn, bytes)

@@ -33,10 +33,10 @@ type Kept = (Version, u64, Option<Vec<u8>>);
 
 fn config(log: Option<LogConfig>) -> OwnerConfig {
     OwnerConfig {
-        core: 0,
-        cores: 1,
+        shard: 0,
+        shards: 1,
         id_high: 7 << 40,
-        shard: crate::testnet::shard(),
+        store: crate::testnet::shard(),
         log,
         value_max: 65_495,
         request_deadline: REQUEST_DEADLINE,
@@ -161,7 +161,7 @@ impl Rig {
         self.asked += 1;
         let ticket = Ticket(self.asked);
         Terms {
-            asker: Asker::Front { core: 0, ticket },
+            asker: Asker::Front { shard: 0, ticket },
             since: self.now.mono,
             deadline: self.now.mono + REQUEST_DEADLINE,
             is_doubtful: self.is_doubtful,

@@ -313,7 +313,7 @@ impl<'a> Txn<'a> {
         Ok(last.map(Until::Confirmed))
     }
 
-    /// A version above all that this core has seen, or else with a stamp that a majority has allowed.
+    /// A version above all that this shard has seen, or else with a stamp that a majority has allowed.
     #[inline(always)]
     fn next_version(&mut self) -> Version {
         let Owner {
@@ -361,7 +361,7 @@ impl<'a> Txn<'a> {
         let age_ms = self
             .owner
             .config
-            .shard
+            .store
             .tombstone_age_ms
             .saturating_add(behind_ms);
         record.replacing(old_end_ms, age_ms)

@@ -125,9 +125,9 @@ impl Owner {
         }
     }
 
-    /// Gives a plain read back to the core, with all reads behind it. No write has started behind it.
+    /// Gives a plain read back to the shard, with all reads behind it. No write has started behind it.
     ///
-    /// Only `pass_answer` may call this: the core then puts the reads into the gateway before its next input.
+    /// Only `pass_answer` may call this: the shard then puts the reads into the gateway before its next input.
     #[cold]
     pub(super) fn displace(&mut self, place: usize) {
         let later = Vec::from_iter(self.replies.later(place));

@@ -1,4 +1,4 @@
-//! The serving side of a scan: makes a page of the keys of one core.
+//! The serving side of a scan: makes a page of the keys of one shard.
 //!
 //! A page has whole slots, unless a slot is large. The keys of a large slot are sorted in steps, and
 //! kept for the next pages. A scan that enters the slot waits for a new pass over it, so the list has
@@ -48,7 +48,7 @@ struct Draft<'a> {
 }
 
 impl Pager {
-    /// The answer to `scan`. `serves` tells whether this core serves a slot.
+    /// The answer to `scan`. `serves` tells whether this shard serves a slot.
     pub(crate) fn page(
         &mut self,
         scan: &Scan,

@@ -36,13 +36,13 @@ pub struct Successes {
 }
 
 impl TestNet {
-    /// A client's request at a core, and its answer within `ms` milliseconds.
+    /// A client's request at a shard, and its answer within `ms` milliseconds.
     pub fn ask(&mut self, place: Place, request: Request<&[u8]>, ms: u64) -> Answer<Vec<u8>> {
         let ticket = self.begin(place, request);
         self.wait(ticket, ms)
     }
 
-    /// A client's request at a core, whose answer is not waited for.
+    /// A client's request at a shard, whose answer is not waited for.
     pub fn begin(&mut self, place: Place, request: Request<&[u8]>) -> Ticket {
         self.begin_all(place, &[request])[0]
     }
@@ -58,7 +58,7 @@ impl TestNet {
         tickets
     }
 
-    /// The owner of a position, as a core finds it within `ms` milliseconds.
+    /// The owner of a position, as a shard finds it within `ms` milliseconds.
     pub fn find(&mut self, place: Place, target: Id, mode: LookupMode, ms: u64) -> LookupAnswer {
         let ticket = self.ticket();
         self.on(place, |core, now| {

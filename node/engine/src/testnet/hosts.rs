@@ -19,7 +19,7 @@ use crate::core::{Core, StoredLevels};
 
 pub(super) struct Host {
     pub(super) hello: Hello,
-    /// The cores, while the host runs.
+    /// The shards, while the host runs.
     pub(super) seats: Vec<Seat>,
     disks: Vec<MemoryDisk>,
     stored: StoredLevels,
@@ -28,10 +28,10 @@ pub(super) struct Host {
     clock_offset_ms: i64,
 }
 
-/// A core, and the state of its shell.
+/// A shard, and the state of its shell.
 pub(super) struct Seat {
     core: Core,
-    /// The number of the link that the core has dialled to each host.
+    /// The number of the link that the shard has dialled to each host.
     pub(super) dialled: Vec<Option<usize>>,
     is_woken: bool,
     has_read_clock: bool,
@@ -42,11 +42,11 @@ impl TestNet {
     /// Starts a host with the contents of its disks.
     pub fn start(&mut self, host: usize) {
         self.hosts[host].launch(&self.plan, host);
-        for core in 0..self.plan.cores {
-            self.recover((host, core));
+        for shard in 0..self.plan.shards {
+            self.recover((host, shard));
         }
-        for core in 0..self.plan.cores {
-            self.on((host, core), |core, now| {
+        for shard in 0..self.plan.shards {
+            self.on((host, shard), |core, now| {
                 core.restore_roster(None, now);
                 core.start(now);
             });
@@ -76,18 +76,18 @@ impl TestNet {
         self.hosts[host].note_new_time();
     }
 
-    pub fn disk(&mut self, (host, core): Place) -> &mut MemoryDisk {
-        &mut self.hosts[host].disks[usize::from(core)]
+    pub fn disk(&mut self, (host, shard): Place) -> &mut MemoryDisk {
+        &mut self.hosts[host].disks[usize::from(shard)]
     }
 
-    /// A core, if its host runs.
+    /// A shard, if its host runs.
     #[must_use]
-    pub fn core(&self, (host, core): Place) -> Option<&Core> {
-        Some(&self.hosts[host].seats.get(usize::from(core))?.core)
+    pub fn core(&self, (host, shard): Place) -> Option<&Core> {
+        Some(&self.hosts[host].seats.get(usize::from(shard))?.core)
     }
 
-    /// All cores that run.
-    pub fn cores(&self) -> impl Iterator<Item = &Core> {
+    /// All shards that run.
+    pub fn shards(&self) -> impl Iterator<Item = &Core> {
         self.places().filter_map(|place| self.core(place))
     }
 
@@ -95,8 +95,8 @@ impl TestNet {
     #[must_use]
     pub fn keys_of(&self, host: usize) -> Vec<Key> {
         let is_served = |key: &Key| {
-            let core = self.core((host, key.slot().core(self.plan.cores)));
-            core.is_some_and(|core| core.serves(key))
+            let shard = self.core((host, key.slot().shard(self.plan.shards)));
+            shard.is_some_and(|core| core.serves(key))
         };
         (0..KEYS).map(key).filter(is_served).collect()
     }
@@ -109,15 +109,16 @@ impl TestNet {
             (core.is_member() && copies.incomplete() + copies.unserved == 0)
                 .then_some(copies.served)
         };
-        self.cores().map(served).sum::<Option<u64>>() == Some(self.plan.slots.iter().count() as u64)
+        self.shards().map(served).sum::<Option<u64>>()
+            == Some(self.plan.slots.iter().count() as u64)
     }
 
     pub(super) fn places(&self) -> impl Iterator<Item = Place> + use<> {
-        let cores = self.plan.cores;
-        (0..self.plan.hosts).flat_map(move |host| (0..cores).map(move |core| (host, core)))
+        let shards = self.plan.shards;
+        (0..self.plan.hosts).flat_map(move |host| (0..shards).map(move |shard| (host, shard)))
     }
 
-    /// A running core and its time, for an input. Its turn lasts until [`TestNet::end_turns`].
+    /// A running shard and its time, for an input. Its turn lasts until [`TestNet::end_turns`].
     #[inline]
     pub(super) fn wake(&mut self, place: Place) -> Option<(&mut Core, Now)> {
         let host = &mut self.hosts[place.0];
@@ -139,7 +140,7 @@ impl TestNet {
         let seats = self.hosts[from.0]
             .seats
             .get_disjoint_mut([from.1, to].map(usize::from));
-        let [visitor, owner] = seats.expect("a core mails to another one");
+        let [visitor, owner] = seats.expect("a shard mails to another one");
         let time = VisitTime {
             reading: owner.reading,
             mono: self.now.mono,
@@ -148,7 +149,7 @@ impl TestNet {
         visit.is_some_and(|it| visitor.core.visit(&mut owner.core, it, parcel, time))
     }
 
-    /// Lets a core read its log. Nothing else arrives meanwhile, because a node listens only afterwards.
+    /// Lets a shard read its log. Nothing else arrives meanwhile, because a node listens only afterwards.
     fn recover(&mut self, place: Place) {
         let files = self.disk(place).files();
         self.on(place, |core, now| core.recover(&files, None, now));
@@ -166,7 +167,7 @@ impl Host {
         Self {
             hello: plan.hello(host),
             seats: Vec::new(),
-            disks: vec![plan.disk.clone(); plan.cores.into()],
+            disks: vec![plan.disk.clone(); plan.shards.into()],
             stored: StoredLevels::default(),
             seconding: Seconding::default(),
             starts: 0,
@@ -176,8 +177,8 @@ impl Host {
 
     fn launch(&mut self, plan: &Plan, host: usize) {
         assert!(self.seats.is_empty(), "host {host} runs already");
-        for core in 0..plan.cores {
-            let mut builder = plan.builder((host, core));
+        for shard in 0..plan.shards {
+            let mut builder = plan.builder((host, shard));
             // Each process has a seed of its own, or it would repeat the ids of its predecessor's writes.
             builder.config.seed ^= self.starts << 48;
             if let Some(log) = &mut builder.config.log {
@@ -201,10 +202,10 @@ impl Host {
         }
     }
 
-    /// The next effect of a woken core. `None` ends its turn.
+    /// The next effect of a woken shard. `None` ends its turn.
     #[inline]
-    pub(super) fn poll_effect(&mut self, core: u8) -> Option<Effect> {
-        let seat = &mut self.seats[usize::from(core)];
+    pub(super) fn poll_effect(&mut self, shard: u8) -> Option<Effect> {
+        let seat = &mut self.seats[usize::from(shard)];
         let effect = seat.core.poll_effect();
         if effect.is_none() {
             // A shell asks for the timeout after each turn, so the benches have to count that.
@@ -215,13 +216,13 @@ impl Host {
     }
 
     /// Takes the records that a node would save in a file.
-    pub(super) fn drop_set_aside(&mut self, core: u8) {
-        let core = &mut self.seats[usize::from(core)].core;
+    pub(super) fn drop_set_aside(&mut self, shard: u8) {
+        let core = &mut self.seats[usize::from(shard)].core;
         while core.poll_set_aside().is_some() {}
     }
 
-    pub(super) fn store_levels(&mut self, core: u8, names: FormatLevel) {
-        let (core, stored) = (&self.seats[usize::from(core)].core, &mut self.stored);
+    pub(super) fn store_levels(&mut self, shard: u8, names: FormatLevel) {
+        let (core, stored) = (&self.seats[usize::from(shard)].core, &mut self.stored);
         let deltas = core.delta_levels().map(FormatLevels::own);
         stored.names = stored.names.max(names);
         stored.ranks = stored.ranks.max(core.rank_level().unwrap_or_default());

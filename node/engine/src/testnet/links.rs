@@ -1,4 +1,4 @@
-//! The links of the net. A core dials a host when it first sends to it, and the core of the same
+//! The links of the net. A shard dials a host when it first sends to it, and the shard of the same
 //! number accepts the link.
 
 use std::mem;
@@ -86,7 +86,7 @@ impl TestNet {
         self.end_turns();
     }
 
-    /// Gives a core the frames of a peer outside the net, and lets everything arrive.
+    /// Gives a shard the frames of a peer outside the net, and lets everything arrive.
     pub fn inject(&mut self, to: Place, from: &NodeName, role: Role, frames: &[u8]) {
         self.on(to, |core, now| {
             core.handle_frames(STRANGER, from, role, whole(frames), now);
@@ -99,7 +99,7 @@ impl TestNet {
         mem::take(&mut self.clients.replies)
     }
 
-    /// The reasons for which cores have closed links.
+    /// The reasons for which shards have closed links.
     #[must_use]
     pub fn closed(&self) -> &[String] {
         &self.closed
@@ -119,7 +119,7 @@ impl TestNet {
         match &mut self.links[link].stage {
             Stage::Dialling(waiting) => waiting.extend(frames),
             Stage::Up => self.put_last(self.requests(link, frames)),
-            Stage::Ended => unreachable!("a core forgets a link that has ended"),
+            Stage::Ended => unreachable!("a shard forgets a link that has ended"),
         }
     }
 
@@ -138,7 +138,7 @@ impl TestNet {
 
     pub(super) fn close(&mut self, link: u64, reason: String) {
         if link != STRANGER {
-            assert!(self.is_tampered, "a core has broken a rule: {reason}");
+            assert!(self.is_tampered, "a shard has broken a rule: {reason}");
             self.end(link as usize);
         }
         self.closed.push(reason);
@@ -206,7 +206,7 @@ impl TestNet {
         }
     }
 
-    /// Gives a core the Hello of a peer. Returns whether the core runs.
+    /// Gives a shard the Hello of a peer. Returns whether the shard runs.
     fn meet(&mut self, place: Place, peer: usize, is_dialled: bool) -> bool {
         let hello = self.hosts[peer].hello.clone();
         let Some((core, now)) = self.wake(place) else {
@@ -250,7 +250,7 @@ impl TestNet {
 }
 
 fn whole(frames: &[u8]) -> impl Iterator<Item = Frame<'_>> {
-    codec::frames(frames).map(|frame| frame.expect("cores send whole frames"))
+    codec::frames(frames).map(|frame| frame.expect("shards send whole frames"))
 }
 
 /// The link of the peers of [`TestNet::inject`].

@@ -23,7 +23,7 @@ use crate::operators::layout;
 #[derive(Clone)]
 pub struct Plan {
     pub hosts: usize,
-    pub cores: u8,
+    pub shards: u8,
     /// Whether the ring has `minority = refuse`, and so ranks.
     pub needs_majority: bool,
     pub reads: Reads,
@@ -32,9 +32,9 @@ pub struct Plan {
     pub sync: Option<SyncPolicy>,
     /// The ring has only these slots. By default they are those of the first [`KEYS`] keys of [`key`].
     pub slots: SlotSet,
-    /// The disk with which each core begins.
+    /// The disk with which each shard begins.
     pub disk: MemoryDisk,
-    /// Changes further settings of each core.
+    /// Changes further settings of each shard.
     pub adjust: fn(&mut Builder),
 }
 
@@ -49,10 +49,10 @@ pub enum Reads {
 impl Plan {
     /// The ring that `chordite init` makes, with `reads = leased`.
     #[must_use]
-    pub fn new(hosts: usize, cores: u8) -> Self {
+    pub fn new(hosts: usize, shards: u8) -> Self {
         Self {
             hosts,
-            cores,
+            shards,
             needs_majority: true,
             reads: Reads::Leased,
             copies: 3,
@@ -65,12 +65,12 @@ impl Plan {
 
     /// A ring with `data_dir = none`: it has `minority = serve`, and no log.
     #[must_use]
-    pub fn without_init(hosts: usize, cores: u8) -> Self {
+    pub fn without_init(hosts: usize, shards: u8) -> Self {
         Self {
             needs_majority: false,
             reads: Reads::Local,
             sync: None,
-            ..Self::new(hosts, cores)
+            ..Self::new(hosts, shards)
         }
     }
 
@@ -100,14 +100,14 @@ impl Plan {
             }
             net.run(1_000);
             assert!(
-                net.cores()
+                net.shards()
                     .all(|it| it.protocol().ranks_copies() && it.has_format_5())
             );
         }
         net
     }
 
-    /// The settings of a core that has stored nothing yet.
+    /// The settings of a shard that has stored nothing yet.
     #[must_use]
     pub fn builder(&self, place: Place) -> Builder {
         let mut builder = Builder {
@@ -140,10 +140,10 @@ impl Plan {
                 replication: self.copies,
                 write_quorum: config.copies.write_quorum as u8,
                 reach_timeout_ms: config.copies.reach_timeout.as_millis() as u32,
-                tombstone_age_s: (config.shard.tombstone_age_ms / 1_000) as u32,
+                tombstone_age_s: (config.store.tombstone_age_ms / 1_000) as u32,
                 zone: config.copies.zone,
             },
-            features: features::of_node(self.cores)
+            features: features::of_node(self.shards)
                 | if self.needs_majority {
                     features::MAJORITY
                 } else {
@@ -152,12 +152,12 @@ impl Plan {
         }
     }
 
-    fn config(&self, (host, core): Place) -> CoreConfig {
+    fn config(&self, (host, shard): Place) -> CoreConfig {
         let bootstrappers = if self.needs_majority { 3 } else { 1 };
         let seed = host as u64;
         CoreConfig {
-            core,
-            cores: self.cores,
+            shard,
+            shards: self.shards,
             params: params(),
             name: name(host),
             virtual_nodes: 1,
@@ -170,7 +170,7 @@ impl Plan {
                 cluster_port: 0,
             },
             router: RouterConfig::new(params(), name(host)),
-            shard: ShardConfig {
+            store: ShardConfig {
                 memory_max: 1 << 24,
                 tombstone_age_ms: 86_400_000,
                 seed: 1,
@@ -188,7 +188,7 @@ impl Plan {
             slots: self.slots.iter().collect(),
             log: self.sync.map(|sync| LogConfig {
                 node: host as u64,
-                shard: core.into(),
+                shard: shard.into(),
                 segment_bytes: 256 * 1024,
                 sync,
                 space_percent: 200,

@@ -12,26 +12,26 @@ use crate::cluster::peers::PeerState;
 use crate::core::CoreConfig;
 
 /// The ring of `init`, and its opposite: one copy, no majority and no log. The output of a failed test ends with its mode.
-pub(crate) fn plans(hosts: usize, cores: u8) -> impl Iterator<Item = Plan> {
+pub(crate) fn plans(hosts: usize, shards: u8) -> impl Iterator<Item = Plan> {
     let plain = Plan {
         copies: 1,
-        ..Plan::without_init(hosts, cores)
+        ..Plan::without_init(hosts, shards)
     };
-    let modes = [("init", Plan::new(hosts, cores)), ("plain", plain)];
+    let modes = [("init", Plan::new(hosts, shards)), ("plain", plain)];
     modes.into_iter().map(move |(mode, plan)| {
-        println!("{mode}: {hosts} hosts of {cores} cores");
+        println!("{mode}: {hosts} hosts of {shards} shards");
         plan
     })
 }
 
 /// The founded rings of [`plans`].
-pub(crate) fn rings(hosts: usize, cores: u8) -> impl Iterator<Item = TestNet> {
-    plans(hosts, cores).map(Plan::found)
+pub(crate) fn rings(hosts: usize, shards: u8) -> impl Iterator<Item = TestNet> {
+    plans(hosts, shards).map(Plan::found)
 }
 
-/// The settings of a core outside any net.
-pub(crate) fn config(host: usize, core: u8, cores: u8, bootstrap: &[NodeName]) -> CoreConfig {
-    let mut config = Plan::without_init(1, cores).builder((host, core)).config;
+/// The settings of a shard outside any net.
+pub(crate) fn config(host: usize, shard: u8, shards: u8, bootstrap: &[NodeName]) -> CoreConfig {
+    let mut config = Plan::without_init(1, shards).builder((host, shard)).config;
     config.chord.bootstrap = bootstrap.to_vec();
     config
 }
@@ -48,7 +48,7 @@ pub(crate) fn no_copies() -> ReplicaConfig {
 }
 
 pub(crate) fn shard() -> ShardConfig {
-    config(0, 0, 1, &[]).shard
+    config(0, 0, 1, &[]).store
 }
 
 #[test]

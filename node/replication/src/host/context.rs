@@ -133,7 +133,7 @@ impl Context<'_> {
     }
 
     /// Notes that `term` is about to replace the slot's present one. If that term's owner has a promise of this host,
-    /// `Context::may_vote` is false until the promise is over. The tie of a term identifies the owner's core.
+    /// `Context::may_vote` is false until the promise is over. The tie of a term identifies the owner's shard.
     pub(crate) fn contest(&mut self, term: Term) {
         let tie = self.hard_state().term.tie;
         if tie != term.tie {

@@ -1,4 +1,4 @@
-//! Keeps the background work of a core from flooding a peer. A peer's *credit* is the number of slots that may wait for
+//! Keeps the background work of a shard from flooding a peer. A peer's *credit* is the number of slots that may wait for
 //! its answers. An answer returns credit, and the next slots in that peer's queue go on. So a slow peer holds up only
 //! its own slots.
 //!
@@ -163,7 +163,7 @@ impl Awaited {
     }
 }
 
-/// The most slots of a core that wait for one peer. Distant peers and slow disks need so many.
+/// The most slots of a shard that wait for one peer. Distant peers and slow disks need so many.
 pub(super) const CREDIT: usize = 128;
 /// All claimants together get so many times `CREDIT` from the founder.
 const CLAIMANTS_WITH_FULL_CREDIT: usize = 4;

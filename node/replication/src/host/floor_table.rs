@@ -1,4 +1,4 @@
-//! Keeps and logs the floors of a core's slots. In a cache, a copy's *floor* is the greatest stamp of the tombstones
+//! Keeps and logs the floors of a shard's slots. In a cache, a copy's *floor* is the greatest stamp of the tombstones
 //! that it has dropped. `node/replication/src/repair/floors.rs` uses it to keep deleted values from coming back.
 //!
 //! A floor rises only for a copy that has all records, or had them at the previous look. Otherwise a value that the

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-/// The progress of a core's disk.
+/// The progress of a shard's disk.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum DiskState {
     /// It finishes its jobs, or has none.

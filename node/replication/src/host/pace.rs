@@ -4,17 +4,17 @@
 //! step. Once a portion is full, the next one has to wait for the end of that pause.
 //!
 //! An *exchange* is a slot's dialogue with other hosts, such as a claim, a comparison or an offer. A step that begins
-//! one causes many more steps on those hosts, and requests queue behind them too. So while the core has clients, a
+//! one causes many more steps on those hosts, and requests queue behind them too. So while the shard has clients, a
 //! portion begins only a few exchanges, and each one lengthens the pause.
 
 use std::time::Duration;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Pace {
-    /// The most steps of a portion while the core has clients.
+    /// The most steps of a portion while the shard has clients.
     steps_max: usize,
     portion: Portion,
-    /// Until when the core counts as having clients.
+    /// Until when the shard counts as having clients.
     busy_until: Duration,
     /// Whether all background work waits, because the ring is still forming.
     pub(crate) is_held: bool,
@@ -39,7 +39,7 @@ pub(crate) enum Exchange {
 }
 
 impl Pace {
-    /// The pace of a core with so many slots.
+    /// The pace of a shard with so many slots.
     pub(crate) fn new(slots: usize) -> Self {
         Self {
             steps_max: (slots / 32).clamp(STEPS_MIN, STEPS_MAX),
@@ -51,7 +51,7 @@ impl Pace {
         self.busy_until = self.busy_until.max(now + BUSY_TIME);
     }
 
-    /// This core's clients use other hosts until this time, after a standstill or during a probation. If it has ever
+    /// This shard's clients use other hosts until this time, after a standstill or during a probation. If it has ever
     /// had clients, it keeps the slow pace although no request arrives, because each exchange loads those hosts.
     pub(crate) fn note_absence(&mut self, until: Duration) {
         if self.busy_until > Duration::ZERO {
@@ -59,7 +59,7 @@ impl Pace {
         }
     }
 
-    /// A portion that was `due` begins. If it is very late, the core has stood still. Its timers run before it reads
+    /// A portion that was `due` begins. If it is very late, the shard has stood still. Its timers run before it reads
     /// the waiting requests, so it would otherwise count as idle.
     pub(crate) fn note_delay(&mut self, due: Duration, now: Duration) {
         if self.has_clients(due) && now > due + BUSY_TIME {
@@ -112,7 +112,7 @@ impl Pace {
         }
     }
 
-    /// No work is left. The pause only protects clients, so it ends here if the core has none.
+    /// No work is left. The pause only protects clients, so it ends here if the shard has none.
     pub(crate) fn note_done(&mut self, now: Duration) {
         if !self.has_clients(now) {
             self.portion = Portion::default();
@@ -141,7 +141,7 @@ impl Pace {
     }
 }
 
-/// The most exchanges that a portion begins while the core has clients.
+/// The most exchanges that a portion begins while the shard has clients.
 const EXCHANGES_MAX: usize = 16;
 /// The range of the most steps in a portion, which takes a fraction of a millisecond.
 const STEPS_MIN: usize = 8;
@@ -154,7 +154,7 @@ const STEP_PAUSE: Duration = Duration::from_micros(25);
 const EXCHANGE_PAUSE: Duration = Duration::from_micros(100);
 const TAKEOVER_PAUSE: Duration = Duration::from_micros(350);
 const FAILOVER_PAUSE: Duration = Duration::from_micros(800);
-/// A core has clients for so long after a request.
+/// A shard has clients for so long after a request.
 const BUSY_TIME: Duration = Duration::from_millis(500);
 /// After an absence, the ring sends requests to a host again within this time.
 const RETURN_TIME: Duration = Duration::from_secs(1);

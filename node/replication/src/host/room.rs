@@ -27,7 +27,7 @@ pub(crate) struct Room {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Refuser {
-    /// A slot that it has refused. The core of that slot is the one to ask.
+    /// A slot that it has refused. The shard of that slot is the one to ask.
     slot: Slot,
     /// Whether it has said that it has no room. A refusal can have other reasons.
     is_full: bool,

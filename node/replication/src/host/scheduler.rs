@@ -5,7 +5,7 @@
 //! the replica works off at one [`Pace`]. Received messages never wait here, because their order with the
 //! streams matters. Neither does a slot that has to stop serving, or for which a client waits.
 //!
-//! Four limits can hold a slot up. The pace protects this core's clients. A peer's [`Credit`] bounds the slots that wait
+//! Four limits can hold a slot up. The pace protects this shard's clients. A peer's [`Credit`] bounds the slots that wait
 //! for its answers, and [`Windows`] bound the bytes in flight to or from it. `repair_rate` bounds the bytes in a second.
 
 use std::collections::VecDeque;
@@ -25,7 +25,7 @@ pub(crate) struct Scheduler {
     pub(crate) pace: Unhashed<Pace>,
     pub(crate) credit: Unhashed<Credit>,
     pub(crate) windows: Unhashed<Windows>,
-    /// A core without one has the whole `repair_rate`.
+    /// A shard without one has the whole `repair_rate`.
     pub(crate) booker: Unhashed<Option<Booker>>,
     /// The slots that wait for the pace. An entry counts only while its slot is `outdated` or `overdue`.
     /// Slots that this host has yet to serve go before `backlog`: clients and deputies depend on their steps.
@@ -72,7 +72,7 @@ pub(crate) enum Priority {
 }
 
 impl Scheduler {
-    /// The scheduler of a core with these slots, in ascending order.
+    /// The scheduler of a shard with these slots, in ascending order.
     pub(crate) fn new(slots: &[Slot]) -> Self {
         let none = || {
             slots
@@ -280,7 +280,7 @@ impl Scheduler {
     }
 }
 
-/// Records may be sent ahead of the rate limit by this time, because a core runs the timers of its slots
+/// Records may be sent ahead of the rate limit by this time, because a shard runs the timers of its slots
 /// only every 20 ms.
 const BURST: Duration = Duration::from_millis(50);
 

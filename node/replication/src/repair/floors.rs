@@ -37,7 +37,7 @@ pub(crate) fn own(cx: &Context<'_>) -> Option<u64> {
     // incomplete copy lacks keys that were never deleted.
     let is_rising =
         !hard_state.is_void && floors.live.as_ref().is_some_and(|it| it.contains(cx.slot));
-    // The logged floor may be higher than the exact one, because it is a bound for all slots of the core.
+    // The logged floor may be higher than the exact one, because it is a bound for all slots of the shard.
     let floor = floors
         .exact
         .get(&cx.slot)

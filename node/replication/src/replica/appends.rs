@@ -101,7 +101,7 @@ impl Replica {
         }
     }
 
-    /// Refuses records of a stream for which this core's mailbox had no room. `slots` has the slot of each.
+    /// Refuses records of a stream for which this shard's mailbox had no room. `slots` has the slot of each.
     pub fn handle_missed(
         &mut self,
         to: ReplyTo,
@@ -200,7 +200,7 @@ impl Replica {
         let peer = self.host.outbox.senders.id(from);
         let stored = stored.or_else(|| self.store_admitted(peer, first, &others, copies, now));
         let (mut is_stored, len) = (stored == Some(true), 1 + others.len());
-        // A slot of another core can take no step here, so its records are refused.
+        // A slot of another shard can take no step here, so its records are refused.
         if is_stored || self.slots.get(slot).is_none() {
             return (is_stored, len);
         }

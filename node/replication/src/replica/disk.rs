@@ -177,7 +177,7 @@ impl Replica {
         for (refuser, slot) in host.room.refusers() {
             host.ask(&refuser, slot, None, Request::HasRoom);
         }
-        // The question is not about a slot, but every request names one. Any slot of this core will do.
+        // The question is not about a slot, but every request names one. Any slot of this shard will do.
         match self.slots.iter().next().filter(|_| host.seeks_deputies()) {
             Some((slot, _)) => BTreeSet::from_iter(host.placement.neighbours().cloned())
                 .iter()

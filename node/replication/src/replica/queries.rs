@@ -161,7 +161,7 @@ impl Replica {
         self.host.protocol()
     }
 
-    /// This host's part in a slot, unless the slot belongs to another core.
+    /// This host's part in a slot, unless the slot belongs to another shard.
     #[must_use]
     pub fn share(&self, slot: Slot) -> Option<&SlotState> {
         self.slots.get(slot)

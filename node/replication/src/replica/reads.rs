@@ -48,7 +48,7 @@ impl Replica {
         }
     }
 
-    /// Whether [`Replica::use_lease`] would succeed, and change nothing. A visit from another core needs this, because
+    /// Whether [`Replica::use_lease`] would succeed, and change nothing. A visit from another shard needs this, because
     /// it cannot send the probe that renews a lease.
     #[inline]
     pub fn has_fresh_lease(&self, slot: Slot, now: Now) -> bool {
@@ -112,7 +112,7 @@ impl Replica {
         let term = |slot| {
             self.slots
                 .get(slot)
-                .expect("the core has the slot")
+                .expect("the shard has the slot")
                 .leadership
                 .term
         };
@@ -124,12 +124,12 @@ impl Replica {
         Some((self.host.outbox.senders.name(peer), question))
     }
 
-    /// Answers the probe of an owner on this one of so many cores. There are outputs or a new timeout
+    /// Answers the probe of an owner on this one of so many shards. There are outputs or a new timeout
     /// only if [`Replica::delays_claims`].
     pub fn handle_round(
         &mut self,
         probe: &RoundProbe,
-        (core, cores): (u8, u8),
+        (shard, shards): (u8, u8),
         copies: &mut impl Copies,
         now: Now,
     ) -> RoundAnswer {
@@ -137,7 +137,7 @@ impl Replica {
         let has_promised = self.host.promises.handle_probe(probe, now.mono);
         self.resume_claims(copies, now);
         // The epoch is the version of the set of slots, and the owner keeps its old set while the epoch is the same. So
-        // no epoch of an earlier process or of another core may recur, and the epochs begin at a random number.
+        // no epoch of an earlier process or of another shard may recur, and the epochs begin at a random number.
         // The simulator's ties differ only in their low bytes, so the swap moves them far apart.
         let first = match planted::takes(Shortcut::EpochRestartsAtZero) {
             true => Some(0),
@@ -152,8 +152,8 @@ impl Replica {
         RoundAnswer {
             round: probe.round,
             tie: probe.tie,
-            core,
-            cores,
+            shard,
+            shards,
             epoch,
             slots,
             has_promised,
@@ -173,14 +173,14 @@ impl Replica {
         copies: &mut impl Copies,
         now: Now,
     ) {
-        // The answer concerns the terms of another core, or of an earlier process.
+        // The answer concerns the terms of another shard, or of an earlier process.
         if answer.tie != self.host.rounds.tie {
             return;
         }
         self.host.reach.note_answer(from, now.mono);
         let peer = self.host.outbox.senders.id(from);
-        // The witness of a tunnel may have named the cores of an earlier process.
-        self.set_cores(peer, answer.cores);
+        // The witness of a tunnel may have named the shards of an earlier process.
+        self.set_shards(peer, answer.shards);
         self.settle_reads();
         self.host
             .rounds
@@ -233,13 +233,13 @@ impl Replica {
             .collect()
     }
 
-    /// Other cores of a peer may have to confirm the reads from now on.
-    pub(super) fn set_cores(&mut self, peer: PeerId, cores: u8) {
-        if self.host.rounds.cores(peer) == cores {
+    /// Other shards of a peer may have to confirm the reads from now on.
+    pub(super) fn set_shards(&mut self, peer: PeerId, shards: u8) {
+        if self.host.rounds.shards(peer) == shards {
             return;
         }
         self.settle_reads();
-        self.host.rounds.reset(peer, cores);
+        self.host.rounds.reset(peer, shards);
         self.host.void_routes();
         for slot in self.host.rounds.slots() {
             let stream = self.slots.routed(slot, &mut self.host);

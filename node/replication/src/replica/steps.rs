@@ -148,7 +148,7 @@ impl Replica {
     /// Works off as much of the backlog as the pace allows, and plans the next portion. Any step can change
     /// what is most urgent, so the choice starts from the top after each.
     pub(super) fn resume(&mut self, copies: &mut dyn Copies, now: Now) {
-        // If this call is late, the core has stood still, and requests of clients may wait unseen. The pace has to know
+        // If this call is late, the shard has stood still, and requests of clients may wait unseen. The pace has to know
         // that before it sizes this portion.
         if let Some(due) = self.host.scheduler.due {
             self.host.scheduler.pace.0.note_delay(due, now.mono);
@@ -160,7 +160,7 @@ impl Replica {
                 // Clients or other hosts wait for this slot, so a spent portion must not stop it.
                 self.advance(slot, copies, now);
             } else if !is_checking && !scheduler.has_work(now.mono) {
-                // This comes before the pace, so that an idle core sets no timer.
+                // This comes before the pace, so that an idle shard sets no timer.
                 scheduler.pace.0.note_done(now.mono);
                 break None;
             } else if !scheduler.pace.0.allows_step(now.mono) {
@@ -267,7 +267,10 @@ impl Replica {
             let Some(slot) = self.partner_check.slots.pop() else {
                 break;
             };
-            let state = self.slots.get(slot).expect("the core has its active slots");
+            let state = self
+                .slots
+                .get(slot)
+                .expect("the shard has its active slots");
             let replicas = state
                 .leadership
                 .group()

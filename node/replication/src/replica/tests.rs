@@ -113,7 +113,7 @@ impl TestHost {
     /// Another host asks this one.
     fn ask(&mut self, from: usize, ask: Request) {
         let to = ReplyTo {
-            core: 0,
+            shard: 0,
             link: 0,
             request: RequestId(0),
         };
@@ -454,7 +454,7 @@ fn a_claimant_hears_that_a_host_does_not_follow_it_any_longer() {
     let (slot, now) = (node.slot, node.now);
     let (claimant, records) = (&node.others[0], &mut node.records);
     let to = ReplyTo {
-        core: 0,
+        shard: 0,
         link: 7,
         request: RequestId(3),
     };

@@ -1,6 +1,6 @@
 //! The work of the copies that is due by time: deadlines of progress, new attempts, and the repair after a loss.
 //!
-//! A host can answer pings while its disk or one of its cores hangs. So each answer has a *deadline of progress*, and a
+//! A host can answer pings while its disk or one of its shards hangs. So each answer has a *deadline of progress*, and a
 //! host that misses one has *stalled* (docs/design/replication.md#the-life-of-a-copy). These deadlines are checked
 //! within `TIMER_PAUSE`. The timers of all other slots pass through the scheduler's backlog, because thousands may be
 //! due at once.

@@ -2,7 +2,7 @@
 //!
 //! This is the fast path, so it uses the slot's cached route, and the slot's machines take no step unless a replica
 //! misses a write. The *targets* of a slot are the hosts that get its writes. Each write gets the next *number* of this
-//! core, across all slots. A write is *released* when it moves to [`Replica::poll_stored`].
+//! shard, across all slots. A write is *released* when it moves to [`Replica::poll_stored`].
 //!
 //! A stream's watermark also passes the writes that a replica has refused. So each such write has to be marked as
 //! missed before the next release, or it would count as stored.
@@ -120,16 +120,16 @@ impl Replica {
         Peers::from_slice(&self.slots.routed(slot, &mut self.host).route().targets)
     }
 
-    /// This core's path to a host is up. The host takes one stream for each of its `cores`.
-    pub fn handle_link(&mut self, host: &NodeName, cores: u8) {
+    /// This shard's path to a host is up. The host takes one stream for each of its `shards`.
+    pub fn handle_link(&mut self, host: &NodeName, shards: u8) {
         let outbox = &mut self.host.outbox;
         let peer = outbox.senders.id(host);
-        let former = outbox.senders.cores(peer);
-        outbox.senders.open(peer, cores, outbox.number);
-        // A route names the core of each target that gets the slot's writes, so a new count voids all routes.
-        self.host.reach.route_version.0 += u64::from(outbox.senders.cores(peer) != former);
+        let former = outbox.senders.shards(peer);
+        outbox.senders.open(peer, shards, outbox.number);
+        // A route names the shard of each target that gets the slot's writes, so a new count voids all routes.
+        self.host.reach.route_version.0 += u64::from(outbox.senders.shards(peer) != former);
         self.host.rounds.handle_new_link(peer);
-        self.set_cores(peer, cores);
+        self.set_shards(peer, shards);
     }
 
     /// Whether this host answers for a slot, and its writes concern other hosts.
@@ -212,7 +212,7 @@ impl Replica {
         }
     }
 
-    /// Lets the frame for one replica wait for the next write while this core is busy.
+    /// Lets the frame for one replica wait for the next write while this shard is busy.
     pub const fn stagger_frames(&mut self) {
         self.host.outbox.senders.stagger.is_on = true;
     }
@@ -228,10 +228,10 @@ impl Replica {
         self.host.floors.0.log(self.slots.all(), live, copies);
     }
 
-    /// The number of cores of another host, or 1 if this core has had no link to it.
-    pub fn cores_of(&self, host: &NodeName) -> u8 {
+    /// The number of shards of another host, or 1 if this shard has had no link to it.
+    pub fn shards_of(&self, host: &NodeName) -> u8 {
         let senders = &self.host.outbox.senders;
-        senders.find(host).map_or(0, |it| senders.cores(it)).max(1)
+        senders.find(host).map_or(0, |it| senders.shards(it)).max(1)
     }
 
     /// The number of the last write that was sent to replicas.

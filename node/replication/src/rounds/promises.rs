@@ -1,9 +1,9 @@
-//! The promises of a core to the owners that read from leases (docs/design/reads.md#leases). For `PROMISE_TIME` after
-//! a probe, the core helps no other host to take the asker's slots. Otherwise that host could write while the asker
+//! The promises of a shard to the owners that read from leases (docs/design/reads.md#leases). For `PROMISE_TIME` after
+//! a probe, the shard helps no other host to take the asker's slots. Otherwise that host could write while the asker
 //! still answers reads from its own copy.
 //!
-//! An *asker* is the core of an owner, and is known by the tie that all its terms have. A term that replaces one of
-//! the asker's *contests* the promise. The core logs the term at once, but answers no claim and completes none of its
+//! An *asker* is the shard of an owner, and is known by the tie that all its terms have. A term that replaces one of
+//! the asker's *contests* the promise. The shard logs the term at once, but answers no claim and completes none of its
 //! own until the promise is over. It makes no new promises meanwhile, so the waits of all slots overlap.
 
 use std::collections::BTreeSet;
@@ -29,7 +29,7 @@ pub(crate) struct Promises {
     pub(crate) due: Option<Duration>,
 }
 
-/// A core that has lately asked for a promise.
+/// A shard that has lately asked for a promise.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Asker {
     tie: u64,
@@ -87,7 +87,7 @@ impl Promises {
         is_free
     }
 
-    /// The term of another core replaces one with this tie, or is about to.
+    /// The term of another shard replaces one with this tie, or is about to.
     pub(crate) fn contest(&mut self, tie: u64, now: Duration) {
         for asker in &mut self.askers {
             if asker.tie == tie && now < asker.wanted_until {
@@ -99,7 +99,7 @@ impl Promises {
         }
     }
 
-    /// Whether this core may answer a claim, or complete its own. If not, the slot waits for [`Promises::take_due`].
+    /// Whether this shard may answer a claim, or complete its own. If not, the slot waits for [`Promises::take_due`].
     pub(crate) fn admit(&mut self, slot: Slot, now: Duration) -> bool {
         let until = self.binds_until();
         if now < until {
@@ -129,7 +129,7 @@ impl Promises {
     }
 }
 
-/// A core makes no promise for so long after one was contested, because further claims are likely.
+/// A shard makes no promise for so long after one was contested, because further claims are likely.
 const REFUSAL_TIME: Duration = PROMISE_TIME.saturating_mul(2);
 /// The most slots that go on in one turn.
 const PORTION: usize = 256;

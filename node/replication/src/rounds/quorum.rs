@@ -1,6 +1,6 @@
 //! The reads that wait for the same majorities, and the choice of the voters that are asked for them.
 //!
-//! A *voter* is the core of a peer that has a slot's copy. A *quorum* has the voters of one group, or of two groups
+//! A *voter* is the shard of a peer that has a slot's copy. A *quorum* has the voters of one group, or of two groups
 //! during a change, and all slots with these voters share it. `is_majority` and `Wait::is_confirmed_by` guard
 //! against stale reads. The choice of voters only affects how long a read waits, and how many probes it costs.
 
@@ -178,7 +178,7 @@ impl Wait {
 }
 
 /// All voters are asked when a read has waited for so many round trips, within these bounds. A
-/// shorter timer would wake a core more often than its reads do.
+/// shorter timer would wake a shard more often than its reads do.
 const PATIENCE_ROUND_TRIPS: u32 = 4;
 const PATIENCE_MIN: Duration = Duration::from_millis(10);
 const PATIENCE_MAX: Duration = Duration::from_millis(200);

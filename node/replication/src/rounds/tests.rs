@@ -134,8 +134,8 @@ impl Rig {
         let answer = RoundAnswer {
             round: self.rounds.voters[voter].asked.round,
             tie: 7,
-            core: 0,
-            cores: 1,
+            shard: 0,
+            shards: 1,
             epoch: None,
             slots: Some(slots.iter().copied().map(Slot::new).collect()),
             has_promised: false,

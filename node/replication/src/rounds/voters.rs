@@ -1,4 +1,4 @@
-//! The cores of peers that can confirm reads, each with its newest answer and its open probes.
+//! The shards of peers that can confirm reads, each with its newest answer and its open probes.
 //!
 //! A voter's answer confirms only the slots in its set, because another host may have claimed the others
 //! (docs/design/reads.md#rounds).
@@ -24,7 +24,7 @@ const _: () = assert!(LEASE_TIME.as_micros() * 13 < PROMISE_TIME.as_micros() * 1
 pub(super) struct Voters {
     pub(super) all: Vec<Voter>,
     ids: BTreeMap<(PeerId, u8), VoterId>,
-    cores: BTreeMap<PeerId, u8>,
+    shards: BTreeMap<PeerId, u8>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -33,12 +33,12 @@ pub(super) struct VoterId(pub(super) usize);
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Voter {
     pub(super) peer: PeerId,
-    pub(super) core: u8,
+    pub(super) shard: u8,
     /// The round of the newest answer.
     pub(super) answered: u64,
     /// The version of `slots`. Each probe names it, so that the peer sends the set only after a change.
     pub(super) epoch: Option<u64>,
-    /// The slots for which the peer has confirmed this core's terms.
+    /// The slots for which the peer has confirmed this shard's terms.
     slots: SlotSet,
     pub(super) leased_until: Duration,
     /// The last probe, and those without an answer.
@@ -59,39 +59,39 @@ pub(super) struct Probe {
 }
 
 impl Voters {
-    /// The core of a peer that has a slot.
+    /// The shard of a peer that has a slot.
     pub(super) fn of(&mut self, peer: PeerId, slot: Slot) -> VoterId {
-        let core = slot.core(self.cores(peer));
-        *self.ids.entry((peer, core)).or_insert_with(|| {
+        let shard = slot.shard(self.shards(peer));
+        *self.ids.entry((peer, shard)).or_insert_with(|| {
             self.all.push(Voter {
                 peer,
-                core,
+                shard,
                 ..Voter::default()
             });
             VoterId(self.all.len() - 1)
         })
     }
 
-    pub(super) fn find(&self, peer: PeerId, core: u8) -> Option<VoterId> {
-        self.ids.get(&(peer, core)).copied()
+    pub(super) fn find(&self, peer: PeerId, shard: u8) -> Option<VoterId> {
+        self.ids.get(&(peer, shard)).copied()
     }
 
     pub(super) fn of_peer(&mut self, peer: PeerId) -> impl Iterator<Item = &mut Voter> {
         self.all.iter_mut().filter(move |it| it.peer == peer)
     }
 
-    /// The number of a peer's cores, or 0 if that is not known.
-    pub(super) fn cores(&self, peer: PeerId) -> u8 {
-        self.cores.get(&peer).copied().unwrap_or_default()
+    /// The number of a peer's shards, or 0 if that is not known.
+    pub(super) fn shards(&self, peer: PeerId) -> u8 {
+        self.shards.get(&peer).copied().unwrap_or_default()
     }
 
-    /// Forgets all probes and answers of a peer, which has so many cores from now on.
-    pub(super) fn reset(&mut self, peer: PeerId, cores: u8) {
-        self.cores.insert(peer, cores);
+    /// Forgets all probes and answers of a peer, which has so many shards from now on.
+    pub(super) fn reset(&mut self, peer: PeerId, shards: u8) {
+        self.shards.insert(peer, shards);
         for voter in self.of_peer(peer) {
             *voter = Voter {
                 peer,
-                core: voter.core,
+                shard: voter.shard,
                 ..Voter::default()
             };
         }

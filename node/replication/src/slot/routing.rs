@@ -98,7 +98,7 @@ impl SlotState {
         let mut streams = Vec::from_iter(
             targets
                 .iter()
-                .map(|it| (*it, slot.core(outbox.senders.cores(*it)))),
+                .map(|it| (*it, slot.shard(outbox.senders.shards(*it)))),
         );
         streams.sort_unstable();
         reached.sort_unstable();

@@ -1,4 +1,4 @@
-//! The table of a core's slots, and the indexes by which the replica finds those that have something to do.
+//! The table of a shard's slots, and the indexes by which the replica finds those that have something to do.
 //!
 //! The *machines* of a slot, its [`SlotState`], are too large for the processor's cache. So a request touches only the
 //! slot's small *rows*: its `Stream` on the owner, and its `Inlet` on a replica. The slot's *place* is its index in
@@ -36,7 +36,7 @@ use crate::stream::Stream;
 use crate::stream::route::PeerId;
 use crate::unhashed::Unhashed;
 
-/// The slots of a core, in ascending order, with this host's part in each.
+/// The slots of a shard, in ascending order, with this host's part in each.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Slots {
     pub(crate) places: Places,
@@ -96,7 +96,7 @@ pub(crate) struct Slots {
 pub(crate) struct Places {
     pub(crate) slots: Vec<Slot>,
     /// The slots whose place `even_place` computes rightly. That holds if the slots are evenly spread, as those of a
-    /// core are. Any other slot needs a search.
+    /// shard are. Any other slot needs a search.
     evenly_placed: SlotSet,
 }
 
@@ -164,7 +164,7 @@ impl Slots {
 
     /// Updates the sets that follow from a slot's machines alone. Call this after a change without a step.
     pub(crate) fn classify(&mut self, slot: Slot) {
-        let state = &self.states[self.places.of(slot).expect("the core has the slot")];
+        let state = &self.states[self.places.of(slot).expect("the shard has the slot")];
         self.named.set(slot, state.leadership.is_named);
         self.complete.set(slot, state.leadership.is_complete());
         self.of_interest.set(slot, state.is_of_interest());
@@ -174,7 +174,7 @@ impl Slots {
 
     /// Whether a slot has requests of clients, or an exchange with other hosts.
     pub(crate) fn is_in_progress(&self, slot: Slot) -> bool {
-        let place = self.places.of(slot).expect("the core has the slot");
+        let place = self.places.of(slot).expect("the shard has the slot");
         !self.streams[place].is_empty() || !self.awaited.0[place].is_empty()
     }
 
@@ -261,9 +261,9 @@ impl Slots {
         )
     }
 
-    /// The machines and the rows of a slot that the core must have.
+    /// The machines and the rows of a slot that the shard must have.
     pub(crate) fn parts(&mut self, slot: Slot) -> (&mut SlotState, &mut Stream, &mut Tip) {
-        let place = self.places.of(slot).expect("the core has the slot");
+        let place = self.places.of(slot).expect("the shard has the slot");
         (
             &mut self.states[place],
             &mut self.streams[place],
@@ -280,7 +280,7 @@ impl Slots {
 
     #[inline(always)]
     fn place_routed(&mut self, slot: Slot, host: &mut Host) -> usize {
-        let place = self.places.of(slot).expect("the core has the slot");
+        let place = self.places.of(slot).expect("the shard has the slot");
         if self.streams[place]
             .route_in(host.reach.route_version.0)
             .is_none()
@@ -298,7 +298,7 @@ impl Slots {
     /// Drops the cached route and the admission of a slot, so that its next request or record asks the machines.
     pub(crate) fn withdraw(&mut self, slot: Slot) {
         self.separate(slot);
-        let place = self.places.of(slot).expect("the core has the slot");
+        let place = self.places.of(slot).expect("the shard has the slot");
         self.streams[place].route.0 = None;
         self.inlets[place].admitted.0 = None;
     }
@@ -320,11 +320,11 @@ impl Slots {
 
     #[inline]
     pub(crate) fn stream_mut(&mut self, slot: Slot) -> &mut Stream {
-        let place = self.places.of(slot).expect("the core has the slot");
+        let place = self.places.of(slot).expect("the shard has the slot");
         &mut self.streams[place]
     }
 
-    /// `None` if the slot belongs to another core.
+    /// `None` if the slot belongs to another shard.
     #[inline]
     pub(crate) fn inlet(&mut self, slot: Slot) -> Option<&mut Inlet> {
         self.places.of(slot).map(|place| &mut self.inlets[place])
@@ -342,7 +342,7 @@ impl Slots {
 
     /// Notes that a slot has something to do at this time. An earlier plan stays, so a slot may be woken without need.
     pub(crate) fn plan(&mut self, slot: Slot, at: Duration) {
-        let place = self.places.of(slot).expect("the core has the slot");
+        let place = self.places.of(slot).expect("the shard has the slot");
         if self.planned[place].is_none_or(|before| at < before) {
             if let Some(before) = self.planned[place].replace(at) {
                 self.plans.remove(&(before, slot));
@@ -361,7 +361,7 @@ impl Slots {
         let mut due = Vec::new();
         while let Some((_, slot)) = self.plans.first().copied().filter(|(at, _)| *at <= now) {
             self.plans.pop_first();
-            let place = self.places.of(slot).expect("the core has the slot");
+            let place = self.places.of(slot).expect("the shard has the slot");
             self.planned[place] = None;
             due.push(slot);
         }
@@ -375,14 +375,14 @@ impl Slots {
         next.map(|(at, _)| at).min()
     }
 
-    /// This host's part in a slot, unless the slot belongs to another core.
+    /// This host's part in a slot, unless the slot belongs to another shard.
     pub(crate) fn get(&self, slot: Slot) -> Option<&SlotState> {
         self.places.of(slot).map(|place| &self.states[place])
     }
 
-    /// This host's part in a slot that the core must have.
+    /// This host's part in a slot that the shard must have.
     pub(crate) fn get_mut(&mut self, slot: Slot) -> &mut SlotState {
-        let place = self.places.of(slot).expect("the core has the slot");
+        let place = self.places.of(slot).expect("the shard has the slot");
         &mut self.states[place]
     }
 

@@ -46,7 +46,7 @@ pub(crate) struct Route {
 pub(crate) struct WriteQuorum {
     /// The quorum and its routes are void once `Reach::route_version` has changed.
     pub(crate) route_version: u64,
-    /// The hosts that get the writes, each with the core whose stream carries them. Slots with the same quorum thus
+    /// The hosts that get the writes, each with the shard whose stream carries them. Slots with the same quorum thus
     /// have the same streams, and one watermark for each host covers their shared queue.
     pub(crate) targets: Vec<(PeerId, u8)>,
     /// The replicas in reach. Only these count towards `needed`.
@@ -60,11 +60,11 @@ pub(crate) struct WriteQuorum {
     pub(crate) hosts_min: usize,
 }
 
-/// A core's number for another host. It is never reused.
+/// A shard's number for another host. It is never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub(crate) struct PeerId(pub(crate) u32);
 
-/// A core's number for the cores of peers that confirm the reads of a route.
+/// A shard's number for the shards of peers that confirm the reads of a route.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct QuorumId(pub(crate) usize);
 

@@ -1,11 +1,11 @@
-//! The sending side of the streams of writes: numbers the peers, fills a frame for each core of
+//! The sending side of the streams of writes: numbers the peers, fills a frame for each shard of
 //! each replica, and keeps the watermark up to which each stream is acknowledged.
 //!
 //! The queue of writes takes a write below a watermark as stored on that peer. But a watermark also passes writes that
 //! were refused or are overdue. So each method that passes one returns it, and the caller has to mark it as missed
 //! before the queue looks again. Only `give_up` returns none: it voids the watermark for all writes so far.
 //!
-//! A write has a *number*, which counts all writes of this core, and a *position* in each stream that carries it, which
+//! A write has a *number*, which counts all writes of this shard, and a *position* in each stream that carries it, which
 //! counts only the writes of that stream. Acknowledgements name positions, and watermarks are numbers. The position of
 //! a slot, in a rank, is unrelated. A *single* is a record that travels outside the streams, in a `Store` of its own.
 
@@ -44,17 +44,17 @@ pub(crate) struct Senders {
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Peer {
     name: NodeName,
-    /// One for each of its cores, from the Hello of a link to its end.
+    /// One for each of its shards, from the Hello of a link to its end.
     streams: Vec<Sender>,
-    /// The number of its cores, which outlasts the link.
-    cores: u8,
+    /// The number of its shards, which outlasts the link.
+    shards: u8,
     /// The singles without an outcome, in the order of their numbers: bases of deltas, and writes that found no stream.
     singles: VecDeque<Single>,
     /// When the peer last acknowledged or refused writes of a stream.
     acked_at: Duration,
 }
 
-/// The stream to one core of a peer.
+/// The stream to one shard of a peer.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Sender {
     stream: u64,
@@ -103,7 +103,7 @@ impl Senders {
             self.peers.push(Peer {
                 name: name.clone(),
                 streams: Vec::new(),
-                cores: 0,
+                shards: 0,
                 singles: VecDeque::new(),
                 acked_at: Duration::ZERO,
             });
@@ -115,21 +115,21 @@ impl Senders {
         &self.peers[id.0 as usize].name
     }
 
-    /// The number of a peer's cores, or 0 before the first link to it.
-    pub(crate) fn cores(&self, id: PeerId) -> u8 {
-        self.peers[id.0 as usize].cores
+    /// The number of a peer's shards, or 0 before the first link to it.
+    pub(crate) fn shards(&self, id: PeerId) -> u8 {
+        self.peers[id.0 as usize].shards
     }
 
     pub(crate) fn find(&self, name: &NodeName) -> Option<PeerId> {
         self.ids.get(name).copied()
     }
 
-    /// Opens a stream to each of a peer's cores for the writes after `since`, unless it has streams already.
-    pub(crate) fn open(&mut self, id: PeerId, cores: u8, since: u64) {
+    /// Opens a stream to each of a peer's shards for the writes after `since`, unless it has streams already.
+    pub(crate) fn open(&mut self, id: PeerId, shards: u8, since: u64) {
         let peer = &mut self.peers[id.0 as usize];
         if peer.streams.is_empty() {
-            peer.cores = cores;
-            peer.streams.resize_with(cores.into(), || {
+            peer.shards = shards;
+            peer.streams.resize_with(shards.into(), || {
                 self.streams_opened += 1;
                 Sender {
                     stream: self.streams_opened,
@@ -189,8 +189,8 @@ impl Senders {
         for id in &route.targets {
             let before = || route.expected(*id, position);
             let peer = &mut self.peers[id.0 as usize];
-            let core = slot.core(peer.cores);
-            let Some(sender) = peer.streams.get_mut(usize::from(core)) else {
+            let shard = slot.shard(peer.shards);
+            let Some(sender) = peer.streams.get_mut(usize::from(shard)) else {
                 peer.send_single(
                     Single {
                         number,
@@ -206,7 +206,7 @@ impl Senders {
                 continue;
             };
             if sender.frame.is_none() || sender.sent.is_empty() {
-                self.filled.push((*id, core));
+                self.filled.push((*id, shard));
                 sender.start(self.sends_ranks, at);
             }
             let frame = sender.frame.as_mut().expect("a frame has begun");
@@ -215,7 +215,7 @@ impl Senders {
             sender.bytes += bytes as u64;
             // A replica stores a transaction as a whole only if one frame has all of its records.
             if frame.bytes() >= FRAME_BYTES && !record.is_continued {
-                peer.flush(core, outputs);
+                peer.flush(shard, outputs);
             }
         }
     }
@@ -224,7 +224,7 @@ impl Senders {
     fn begin_turn(&mut self, route: &Route, slot: Slot, now: Duration) {
         let oldest = |id: PeerId| {
             let peer = &self.peers[id.0 as usize];
-            let sender = peer.streams.get(usize::from(slot.core(peer.cores)))?;
+            let sender = peer.streams.get(usize::from(slot.shard(peer.shards)))?;
             Some(sender.starts.front()?.at)
         };
         self.stagger.begin(&route.targets, oldest, now);
@@ -255,9 +255,9 @@ impl Senders {
     }
 
     fn flush_others(&mut self, kept: Option<PeerId>, outputs: &mut Outputs) {
-        self.filled.retain(|&(id, core)| {
+        self.filled.retain(|&(id, shard)| {
             if Some(id) != kept {
-                self.peers[id.0 as usize].flush(core, outputs);
+                self.peers[id.0 as usize].flush(shard, outputs);
             }
             Some(id) == kept
         });
@@ -277,7 +277,7 @@ impl Senders {
     #[inline]
     pub(crate) fn watermark(&self, id: PeerId, slot: Slot, number: u64) -> Option<u64> {
         let peer = &self.peers[id.0 as usize];
-        let sender = peer.streams.get(usize::from(slot.core(peer.cores)))?;
+        let sender = peer.streams.get(usize::from(slot.shard(peer.shards)))?;
         let watermark = sender.sent.front().map_or(u64::MAX, |it| it.0 - 1);
         (sender.since < number && number <= watermark).then_some(watermark)
     }
@@ -291,10 +291,10 @@ impl Senders {
             streams, acked_at, ..
         } = &mut self.peers[id.0 as usize];
         *acked_at = now;
-        // The streams of one link have consecutive ids, in the order of the peer's cores.
-        let core = ack.span.stream.checked_sub(streams.first()?.stream)?;
+        // The streams of one link have consecutive ids, in the order of the peer's shards.
+        let shard = ack.span.stream.checked_sub(streams.first()?.stream)?;
         let sender = streams
-            .get_mut(core as usize)
+            .get_mut(shard as usize)
             .filter(|it| it.first < ack.span.end())?;
         if !ack.is_stored || sender.first < ack.span.first {
             return sender.pop();
@@ -467,13 +467,13 @@ impl Peer {
         });
     }
 
-    fn flush(&mut self, core: u8, outputs: &mut Outputs) {
-        let sender = &mut self.streams[usize::from(core)];
+    fn flush(&mut self, shard: u8, outputs: &mut Outputs) {
+        let sender = &mut self.streams[usize::from(shard)];
         if let Some(frame) = sender.frame.take() {
             sender.usual_frame_bytes = frame.bytes().max(sender.usual_frame_bytes / 8 * 7);
             outputs.push_back(Output::Append {
                 to: self.name.clone(),
-                core,
+                shard,
                 frame,
             });
         }
@@ -505,7 +505,7 @@ impl Hash for Senders {
     }
 }
 
-/// Long writes wait while a peer has so many bytes of this core left to acknowledge.
+/// Long writes wait while a peer has so many bytes of this shard left to acknowledge.
 const BACKLOG_BYTES_MAX: usize = 16 << 20;
 
 /// A frame ends with the record or transaction that takes it to this length.

@@ -32,7 +32,7 @@ async fn complete(node: &Node, member: &mut RingMember) {
     }
 }
 
-/// Lets every core of every host serve its slots in doubt with the records that are in reach.
+/// Lets every shard of every host serve its slots in doubt with the records that are in reach.
 pub(super) async fn accept_loss(State(node): State<Arc<Node>>) -> Result<String, Refusal> {
     if !node.report().await?.is_member {
         let why = "this node is not a member of a ring, so nothing was given up: see its log";
@@ -74,23 +74,23 @@ pub(super) async fn accept_loss(State(node): State<Arc<Node>>) -> Result<String,
     }
 }
 
-/// The sum of the answers of a host's cores, if all of them answer.
+/// The sum of the answers of a host's shards, if all of them answer.
 pub(super) async fn ask_host(node: &Node, host: &str, accepts_loss: bool) -> Option<Doubt> {
     let host = NodeName::parse(host).ok()?;
-    let ask = |core| ask_core(node, &host, core, accepts_loss);
+    let ask = |shard| ask_shard(node, &host, shard, accepts_loss);
     let mut total = ask(0).await?;
-    for other in join_all((1..total.cores).map(ask)).await {
+    for other in join_all((1..total.shards).map(ask)).await {
         total.merge(other?);
     }
     Some(total)
 }
 
-async fn ask_core(node: &Node, host: &NodeName, core: u8, accepts_loss: bool) -> Option<Doubt> {
+async fn ask_shard(node: &Node, host: &NodeName, shard: u8, accepts_loss: bool) -> Option<Doubt> {
     let is_own = *host == node.current().config.advertise;
-    let via = if is_own { core.into() } else { 0 };
+    let via = if is_own { shard.into() } else { 0 };
     let inquiry = Inquiry {
         host: host.clone(),
-        core,
+        shard,
         accepts_loss,
     };
     match node.ask(via, |reply| Call::Inquire(inquiry, reply)).await {

@@ -10,12 +10,12 @@ use proto::chord::FoundingRule;
 use proto::message::level::FormatLevel;
 
 use super::Refusal;
-use crate::node::control::CoreReport;
+use crate::node::control::ShardReport;
 use crate::node::{NoAnswer, Node};
 
 pub(super) async fn post(State(node): State<Arc<Node>>) -> Result<&'static str, Refusal> {
     let refusal = |why| Refusal(StatusCode::CONFLICT, format!("no ring was founded: {why}"));
-    let is_held = |it: &CoreReport| it.lacks_second_host && it.copies.unserved > 0;
+    let is_held = |it: &ShardReport| it.lacks_second_host && it.copies.unserved > 0;
     if node.reports().await?.iter().any(is_held) {
         node.run_all(|it| it.shell.input(Core::end_seconding))
             .await?;

@@ -13,7 +13,7 @@ use crate::front::resp::clients::Filter;
 use crate::front::resp::question::Slowlog;
 use crate::front::resp::{REDIS_VERSION, clients, commands};
 use crate::io::clock;
-use crate::node::control::CoreReport;
+use crate::node::control::ShardReport;
 use crate::node::{NoAnswer, Node, resident_bytes};
 
 /// The text of INFO: the sections with these names, or the usual ones.
@@ -57,11 +57,11 @@ pub(super) async fn clients(node: &Node, filter: Filter) -> Result<String, NoAns
 }
 
 pub(super) async fn slowlog(node: &Node, part: Slowlog, out: &mut Vec<u8>) -> Result<(), NoAnswer> {
-    let cores = node.run_all(move |it| match part {
+    let shards = node.run_all(move |it| match part {
         Slowlog::Reset => Vec::from(it.api.figures.slow.take()),
         _ => Vec::from(it.api.figures.slow.borrow().clone()),
     });
-    let mut all = cores.await?.concat();
+    let mut all = shards.await?.concat();
     all.sort_by_key(|it| std::cmp::Reverse(it.id));
     all.truncate(SLOW_MAX);
     match part {
@@ -91,11 +91,11 @@ pub(super) async fn slowlog(node: &Node, part: Slowlog, out: &mut Vec<u8>) -> Re
 }
 
 async fn command_lines(node: &Node) -> Result<String, NoAnswer> {
-    let cores = node.run_all(|it| it.api.figures.commands.clone()).await?;
+    let shards = node.run_all(|it| it.api.figures.commands.clone()).await?;
     let mut lines = String::new();
     for number in 0..=u8::MAX {
         let [calls, us] = [0, 1].map(|at| {
-            cores
+            shards
                 .iter()
                 .map(|it| it[usize::from(number)][at].get())
                 .sum::<u64>()
@@ -122,27 +122,27 @@ async fn keyspace(node: &Node) -> Result<String, NoAnswer> {
                 .sum()
         }))
     };
-    let cores = node.run_all(move |it| it.shell.look(count)).await?;
+    let shards = node.run_all(move |it| it.shell.look(count)).await?;
     let line = |database: usize| {
-        let Tally { values, expiring } = cores.iter().map(|it| it[database]).sum();
+        let Tally { values, expiring } = shards.iter().map(|it| it[database]).sum();
         (values > 0).then(|| format!("db{database}:keys={values},expires={expiring},avg_ttl=0\r\n"))
     };
     Ok((0..ALL_DATABASES.into()).filter_map(line).collect())
 }
 
-fn sections(node: &Node, reports: &[CoreReport], is_cluster: bool) -> Vec<Section> {
+fn sections(node: &Node, reports: &[ShardReport], is_cluster: bool) -> Vec<Section> {
     let current = node.current();
     let config = &current.config;
     let (mode, address) = match is_cluster {
         true => ("cluster", config.cluster_address),
         false => ("standalone", config.resp_address),
     };
-    let sum = |field: fn(&CoreReport) -> u64| reports.iter().map(field).sum::<u64>();
+    let sum = |field: fn(&ShardReport) -> u64| reports.iter().map(field).sum::<u64>();
     let has_log = u8::from(config.data_dir.is_some());
-    let used_bytes = sum(|core| core.memory.bytes_used);
+    let used_bytes = sum(|shard| shard.memory.bytes_used);
     let (connections, commands) = (
-        sum(|core| core.api.connections),
-        sum(|core| core.api.commands),
+        sum(|shard| shard.api.connections),
+        sum(|shard| shard.api.commands),
     );
     // Clients of Sentinel and load balancers avoid a replica.
     let role = match node.cluster.aside.is_on() {
@@ -154,10 +154,10 @@ fn sections(node: &Node, reports: &[CoreReport], is_cluster: bool) -> Vec<Sectio
     };
     let in_doubt = (
         "slots_in_doubt",
-        sum(|core| core.doubt.in_doubt).to_string(),
+        sum(|shard| shard.doubt.in_doubt).to_string(),
     );
     let uptime_s = clock::monotonic().as_secs();
-    let clients: usize = reports.iter().map(|core| core.api_open).sum();
+    let clients: usize = reports.iter().map(|shard| shard.api_open).sum();
     vec![
         (
             "Server",
@@ -212,36 +212,39 @@ fn sections(node: &Node, reports: &[CoreReport], is_cluster: bool) -> Vec<Sectio
                 ("total_commands_processed", commands.to_string()),
                 (
                     "expired_keys",
-                    sum(|core| core.counters.expired).to_string(),
+                    sum(|shard| shard.counters.expired).to_string(),
                 ),
                 (
                     "evicted_keys",
-                    sum(|core| core.counters.evicted).to_string(),
+                    sum(|shard| shard.counters.evicted).to_string(),
                 ),
-                ("keyspace_hits", sum(|core| core.counters.hits).to_string()),
+                (
+                    "keyspace_hits",
+                    sum(|shard| shard.counters.hits).to_string(),
+                ),
                 (
                     "keyspace_misses",
-                    sum(|core| core.counters.gets - core.counters.hits).to_string(),
+                    sum(|shard| shard.counters.gets - shard.counters.hits).to_string(),
                 ),
                 (
                     "client_output_buffer_limit_disconnections",
-                    sum(|core| core.api.slow_subscribers).to_string(),
+                    sum(|shard| shard.api.slow_subscribers).to_string(),
                 ),
                 (
                     "split_transactions",
-                    sum(|core| core.api.split_transactions).to_string(),
+                    sum(|shard| shard.api.split_transactions).to_string(),
                 ),
                 (
                     "refused_commands",
-                    sum(|core| core.api.refusals[0]).to_string(),
+                    sum(|shard| shard.api.refusals[0]).to_string(),
                 ),
                 (
                     "refused_sizes",
-                    sum(|core| core.api.refusals[1]).to_string(),
+                    sum(|shard| shard.api.refusals[1]).to_string(),
                 ),
                 (
                     "refused_cross_slot",
-                    sum(|core| core.api.refusals[2]).to_string(),
+                    sum(|shard| shard.api.refusals[2]).to_string(),
                 ),
             ],
         ),

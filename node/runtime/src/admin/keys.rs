@@ -1,4 +1,4 @@
-//! Lists and counts keys, for `/keys` and for SCAN, KEYS and DBSIZE. Core 0 takes the steps.
+//! Lists and counts keys, for `/keys` and for SCAN, KEYS and DBSIZE. Shard 0 takes the steps.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::{Arc, Once};

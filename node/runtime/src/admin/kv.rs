@@ -219,7 +219,7 @@ async fn receive(
         });
         if let (None, Some(_), Some(kind)) = (&lease, Kind::of(value.len()), Kind::of(length)) {
             place.note_busy();
-            // The core copies the value.
+            // The shard copies the value.
             let taken = room::take(Arc::clone(place), kind, 2 * length).await?;
             lease.insert(taken).await_client(true);
             value.reserve_exact(announced.unwrap_or(0).saturating_sub(value.len()));
@@ -355,7 +355,7 @@ fn written(said: &str, stored: &Stored) -> Response {
     (head, format!("{said}\n")).into_response()
 }
 
-/// Passes `request` to a core and waits for the answer. If the answer to a read does not come, the
+/// Passes `request` to a shard and waits for the answer. If the answer to a read does not come, the
 /// status is 503: a later attempt may succeed. For a write it is 504, because the write may have
 /// been applied.
 pub(super) async fn ask(
@@ -391,7 +391,7 @@ async fn ask_for(
     }
 }
 
-/// Takes a turn in the queue of core 0, so that thousands of clients cannot keep the calls of probes waiting.
+/// Takes a turn in the queue of shard 0, so that thousands of clients cannot keep the calls of probes waiting.
 async fn call(
     node: &Node,
     connection: Option<u32>,
@@ -412,7 +412,7 @@ async fn call(
         if let Ok(answer) = timeout(PLACE_PAUSE, &mut answer).await {
             return Ok(answer?);
         }
-        if node.cores[0].len() < HTTP_CALLS_MAX {
+        if node.shards[0].len() < HTTP_CALLS_MAX {
             drop(turn);
             return Ok(answer.await?);
         }

@@ -1,5 +1,5 @@
-//! The metrics page: the sums of the cores' counts, computed at each request. Nothing is registered
-//! or updated in between, so that counting costs a core one addition.
+//! The metrics page: the sums of the shards' counts, computed at each request. Nothing is registered
+//! or updated in between, so that counting costs a shard one addition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +18,7 @@ use rustix::time::ClockId;
 use storage::wal::log::{AppendError, LogReport};
 
 use crate::io::clock::cpu_time;
-use crate::node::control::{CoreReport, total_doubt};
+use crate::node::control::{ShardReport, total_doubt};
 use crate::node::{Node, resident_bytes};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,7 +45,7 @@ impl Form {
     }
 }
 
-pub(crate) fn encode(node: &Node, reports: &[CoreReport], form: Form) -> String {
+pub(crate) fn encode(node: &Node, reports: &[ShardReport], form: Form) -> String {
     let page = open_metrics(node, reports);
     match form {
         Form::Prometheus => prometheus(&page),
@@ -75,7 +75,7 @@ fn prometheus(page: &str) -> String {
     text
 }
 
-fn open_metrics(node: &Node, reports: &[CoreReport]) -> String {
+fn open_metrics(node: &Node, reports: &[ShardReport]) -> String {
     let mut registry = Registry::with_prefix("chordite");
     registry.register_collector(Box::new(Figures::of(node, reports)));
     let mut page = String::new();
@@ -84,8 +84,8 @@ fn open_metrics(node: &Node, reports: &[CoreReport]) -> String {
     page
 }
 
-/// A metric of the cores, whose value is in each core's report.
-type Row = Figure<fn(&CoreReport) -> u64>;
+/// A metric of the shards, whose value is in each shard's report.
+type Row = Figure<fn(&ShardReport) -> u64>;
 
 #[derive(Debug)]
 struct Figures {
@@ -103,7 +103,7 @@ impl Figures {
         clippy::cast_precision_loss,
         reason = "gauges are floating by format; 2^53 is far"
     )]
-    fn of(node: &Node, reports: &[CoreReport]) -> Self {
+    fn of(node: &Node, reports: &[ShardReport]) -> Self {
         let sum = |(name, help, unit, field): Row| {
             let value = reports.iter().map(field).sum::<u64>();
             (name, help, unit, value)
@@ -186,9 +186,9 @@ fn encode_histogram(mut encoder: MetricEncoder<'_>, histogram: &Histogram) -> fm
     encoder.encode_histogram::<[(&str, &str); 0]>(sum, count, &places, None)
 }
 
-fn latencies(reports: &[CoreReport]) -> Latencies {
+fn latencies(reports: &[ShardReport]) -> Latencies {
     let sum = |field: fn(&Latencies) -> &Histogram| {
-        let each = reports.iter().map(|core| field(&core.counters.latencies));
+        let each = reports.iter().map(|shard| field(&shard.counters.latencies));
         each.fold(Histogram::default(), Histogram::plus)
     };
     Latencies {
@@ -223,11 +223,11 @@ fn of_limits(node: &Node) -> [Figure<u64>; 2] {
     ]
 }
 
-/// The findings of the failure detectors. A peer counts with the worst state that a core gives it.
+/// The findings of the failure detectors. A peer counts with the worst state that a shard gives it.
 #[rustfmt::skip]
-fn of_peers(reports: &[CoreReport]) -> [Figure<f64>; 5] {
+fn of_peers(reports: &[ShardReport]) -> [Figure<f64>; 5] {
     let mut states = BTreeMap::new();
-    for (host, state) in reports.iter().flat_map(|core| &core.peers) {
+    for (host, state) in reports.iter().flat_map(|shard| &shard.peers) {
         let worst = states.entry(host).or_insert(*state);
         *worst = (*state).max(*worst);
     }
@@ -235,7 +235,7 @@ fn of_peers(reports: &[CoreReport]) -> [Figure<f64>; 5] {
         let value = states.values().filter(|it| **it == state).fold(0.0, |sum, _| sum + 1.0);
         (name, help, None, value)
     };
-    let lateness = reports.iter().map(|core| core.lateness).max().unwrap_or_default();
+    let lateness = reports.iter().map(|shard| shard.lateness).max().unwrap_or_default();
     [
         count("peers_alive", "Peers that answer", PeerState::Alive),
         count("peers_suspect", "Peers whose answers are late", PeerState::Suspect),
@@ -254,17 +254,17 @@ fn of_peers(reports: &[CoreReport]) -> [Figure<f64>; 5] {
     clippy::cast_precision_loss,
     reason = "gauges are floating by format; 2^53 is far"
 )]
-fn of_node(node: &Node, reports: &[CoreReport]) -> Vec<Figure<f64>> {
-    let is_member = reports.iter().all(|core| core.is_member);
+fn of_node(node: &Node, reports: &[ShardReport]) -> Vec<Figure<f64>> {
+    let is_member = reports.iter().all(|shard| shard.is_member);
     let seconds = || Some(Unit::Seconds);
     let bytes = Some(Unit::Bytes);
     let resident = u32::try_from(resident_bytes() / 1024).unwrap_or(u32::MAX);
-    let cores = u32::try_from(reports.len()).unwrap_or(u32::MAX);
+    let shards = u32::try_from(reports.len()).unwrap_or(u32::MAX);
     let (open, open_limit) = open_files();
-    let doubt = total_doubt(reports.iter().map(|core| &core.doubt));
+    let doubt = total_doubt(reports.iter().map(|shard| &shard.doubt));
     let is_clock_wrong = reports
         .first()
-        .is_some_and(|core| core.clock_correction_ms != 0);
+        .is_some_and(|shard| shard.clock_correction_ms != 0);
     vec![
         (
             "member",
@@ -277,7 +277,7 @@ fn of_node(node: &Node, reports: &[CoreReport]) -> Vec<Figure<f64>> {
             "1 while this node and its neighbours agree; the ring is ideal when all nodes say 1",
             None,
             f64::from(u8::from(
-                reports.first().is_some_and(|core| core.is_settled),
+                reports.first().is_some_and(|shard| shard.is_settled),
             )),
         ),
         (
@@ -302,7 +302,7 @@ fn of_node(node: &Node, reports: &[CoreReport]) -> Vec<Figure<f64>> {
             "hosts_down",
             "Hosts of the ring that this node misses, and that have not left",
             None,
-            reports.first().map_or(0, |core| core.hosts_down.len()) as f64,
+            reports.first().map_or(0, |shard| shard.hosts_down.len()) as f64,
         ),
         (
             "wal_oldest_job",
@@ -310,10 +310,10 @@ fn of_node(node: &Node, reports: &[CoreReport]) -> Vec<Figure<f64>> {
             seconds(),
             reports
                 .iter()
-                .map(|core| core.disk_wait.as_secs_f64())
+                .map(|shard| shard.disk_wait.as_secs_f64())
                 .fold(0.0, f64::max),
         ),
-        ("cores", "Worker threads", None, f64::from(cores)),
+        ("cores", "Worker threads", None, f64::from(shards)),
         ("open_files", "Files and sockets open", None, open as f64),
         (
             "open_files_limit",
@@ -358,9 +358,9 @@ fn of_node(node: &Node, reports: &[CoreReport]) -> Vec<Figure<f64>> {
     ]
 }
 
-/// A value of a core's log; 0 without a log.
-fn log(core: &CoreReport, field: fn(&LogReport) -> u64) -> u64 {
-    core.log.as_ref().map_or(0, field)
+/// A value of a shard's log; 0 without a log.
+fn log(shard: &ShardReport, field: fn(&LogReport) -> u64) -> u64 {
+    shard.log.as_ref().map_or(0, field)
 }
 
 fn is_full(log: &LogReport) -> u64 {
@@ -372,8 +372,8 @@ fn has_failed(log: &LogReport) -> u64 {
 }
 
 /// The greatest difference between the clocks of this node and another one, in milliseconds.
-pub(super) fn clock_skew_ms(reports: &[CoreReport]) -> u64 {
-    let skews = reports.iter().map(|core| core.clock_skew_ms);
+pub(super) fn clock_skew_ms(reports: &[ShardReport]) -> u64 {
+    let skews = reports.iter().map(|shard| shard.clock_skew_ms);
     skews.max().unwrap_or(0)
 }
 
@@ -384,7 +384,7 @@ const fn bytes() -> Option<Unit> {
 #[rustfmt::skip]
 fn counters_of_copies() -> [Row; 11] {
     [
-        ("peers_given_up", "Times that a core declared a peer down that had answered before", None, |c| c.peers_given_up),
+        ("peers_given_up", "Times that a shard declared a peer down that had answered before", None, |c| c.peers_given_up),
         ("slots_presumed", "Slots taken as known after doubt_wait", None, |c| c.doubt.presumed),
         ("slots_given_up", "Slots whose loss was accepted", None, |c| c.doubt.given_up),
         ("values_possibly_lost", "Values set aside that may have been acknowledged", None, |c| c.doubt.possibly_lost),
@@ -424,11 +424,11 @@ fn counters() -> [Row; 70] {
         ("tombstones_dropped", "Tombstones dropped early that a copy may lack", None, |c| c.memory.dropped_tombstones),
         ("gateway_requests", "Requests sent to other nodes", None, |c| c.counters.gateway_requests),
         ("owner_requests", "Requests served for other nodes", None, |c| c.counters.owner_requests),
-        ("mailbox_hops", "Requests handed to another core", None, |c| c.counters.mailbox_hops),
-        ("mailbox_parcels", "Parcels sent to another core, each with the mail of a turn", None, |c| c.mail.0),
-        ("mailbox_wakes", "Times that a core woke another one for its mail", None, |c| c.mail.1),
-        ("visit_reads", "Reads that a core served from a sleeping one, without mail", None, |c| c.reads.visited),
-        ("visit_waits", "Times that a core had to wait for the end of such a visit", None, |c| c.visit_waits),
+        ("mailbox_hops", "Requests handed to another shard", None, |c| c.counters.mailbox_hops),
+        ("mailbox_parcels", "Parcels sent to another shard, each with the mail of a turn", None, |c| c.mail.0),
+        ("mailbox_wakes", "Times that a shard woke another one for its mail", None, |c| c.mail.1),
+        ("visit_reads", "Reads that a shard served from a sleeping one, without mail", None, |c| c.reads.visited),
+        ("visit_waits", "Times that a shard had to wait for the end of such a visit", None, |c| c.visit_waits),
         ("failed_requests", "Requests that failed", None, |c| c.counters.failed_requests),
         ("disowned", "Nodes asked that did not own the key", None, |c| c.counters.disowned),
         ("owner_timeouts", "Owners that timed out", None, |c| c.counters.owner_timeouts),

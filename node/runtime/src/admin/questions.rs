@@ -117,8 +117,8 @@ async fn write_answer(
             sentinel::write(node, (*part, service), question.is_resp3, out).await;
         }
         &About::SlotSize(slot) => {
-            let core = usize::from(slot.core(u8::try_from(node.cores.len()).unwrap_or(1)));
-            let tally = node.run(core, move |it| it.shell.look(|core| tally(core, slot)));
+            let shard = usize::from(slot.shard(u8::try_from(node.shards.len()).unwrap_or(1)));
+            let tally = node.run(shard, move |it| it.shell.look(|shard| tally(shard, slot)));
             match tally.await? {
                 Some(tally) => reply::integer(out, tally.values.into()),
                 None => reply::error(
@@ -138,7 +138,7 @@ async fn write_answer(
     Ok(())
 }
 
-/// The values that a core serves in a slot; `None` if it is in doubt.
+/// The values that a shard serves in a slot; `None` if it is in doubt.
 fn tally(core: &Core, slot: Slot) -> Option<Tally> {
     let is_own = core.router().owns(&slot.position()) && core.replica().share(slot).is_some();
     core.tally_in(0, slot).or((!is_own).then(Tally::default))

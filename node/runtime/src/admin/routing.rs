@@ -14,7 +14,7 @@ use proto::message::{LookupAnswer, LookupFailure};
 use serde::Serialize;
 
 use super::{Refusal, bad};
-use crate::node::control::{Call, CoreReport};
+use crate::node::control::{Call, ShardReport};
 use crate::node::{NoAnswer, Node};
 
 #[derive(Serialize)]
@@ -24,7 +24,7 @@ pub(super) struct KademliaStatus {
     refresh_ms: u128,
     lookups: u64,
     rounds: u64,
-    /// Those of core 0, which answers other nodes.
+    /// Those of shard 0, which answers other nodes.
     buckets: Vec<Bucket>,
 }
 
@@ -37,14 +37,14 @@ struct Bucket {
 }
 
 impl KademliaStatus {
-    pub(super) fn of(config: &Config, cores: &[CoreReport]) -> Option<Self> {
-        let buckets = cores.first()?.buckets.iter().enumerate();
+    pub(super) fn of(config: &Config, shards: &[ShardReport]) -> Option<Self> {
+        let buckets = shards.first()?.buckets.iter().enumerate();
         (config.routing == Routing::Kademlia).then(|| Self {
             k: config.kademlia.k,
             alpha: config.kademlia.alpha,
             refresh_ms: config.kademlia.refresh.as_millis(),
-            lookups: cores.iter().map(|it| it.kademlia.lookups).sum(),
-            rounds: cores.iter().map(|it| it.kademlia.rounds).sum(),
+            lookups: shards.iter().map(|it| it.kademlia.lookups).sum(),
+            rounds: shards.iter().map(|it| it.kademlia.rounds).sum(),
             buckets: buckets
                 .map(|(bucket, &(contacts, replacements))| Bucket {
                     bucket,

@@ -12,7 +12,7 @@ use proto::peer::NodeName;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use super::readiness::{self, CORES_ANSWER, Check, NOT_STOPPING};
+use super::readiness::{self, Check, NOT_STOPPING, SHARDS_ANSWER};
 use super::survey::Survey;
 use super::{Refusal, doubt, sentinel};
 use crate::aside::judge::Sight;
@@ -20,10 +20,10 @@ use crate::aside::rule;
 use crate::front::resp::dismissal;
 use crate::io::clock;
 use crate::limits::ADMIN_DEADLINE;
-use crate::node::control::CoreReport;
+use crate::node::control::ShardReport;
 use crate::node::{NoAnswer, Node, roster};
 
-pub(super) async fn checks(node: &Node, reports: Result<&[CoreReport], &NoAnswer>) -> Vec<Check> {
+pub(super) async fn checks(node: &Node, reports: Result<&[ShardReport], &NoAnswer>) -> Vec<Check> {
     if !node.is_serving() {
         return readiness::checks(node, reports);
     }
@@ -33,7 +33,7 @@ pub(super) async fn checks(node: &Node, reports: Result<&[CoreReport], &NoAnswer
         false => (true, "serves or relays".into()),
     };
     vec![
-        (has_answered, CORES_ANSWER.into()),
+        (has_answered, SHARDS_ANSWER.into()),
         readiness::membership(reports.unwrap_or_default()),
         (!node.is_stopping(), NOT_STOPPING.into()),
         reach,
@@ -75,7 +75,7 @@ pub(super) async fn guard(
     Ok(request)
 }
 
-/// Looks whenever a core has news, and regularly while the node may be cut off.
+/// Looks whenever a shard has news, and regularly while the node may be cut off.
 pub(super) async fn watch(node: Arc<Node>) {
     let mut survey: Option<JoinHandle<()>> = None;
     let mut hosts = BTreeSet::new();
@@ -99,13 +99,13 @@ pub(super) async fn watch(node: Arc<Node>) {
     }
 }
 
-/// Asks the cores, and steps aside or comes back if that is due.
+/// Asks the shards, and steps aside or comes back if that is due.
 async fn look(node: &Node) -> Result<Sight, NoAnswer> {
     let judge = timeout(ADMIN_DEADLINE, node.cluster.aside.judge.lock()).await;
     let mut judge = judge.map_err(|_| NoAnswer::Late)?;
     let was_aside = node.cluster.aside.is_on();
-    let cores = node.run_all(move |it| it.shell.look(|core| Sight::of(core, was_aside)));
-    let sight = Sight::of_node(&cores.await?);
+    let shards = node.run_all(move |it| it.shell.look(|shard| Sight::of(shard, was_aside)));
+    let sight = Sight::of_node(&shards.await?);
     let is_aside = judge.is_aside(sight, clock::monotonic());
     let is_change = node.cluster.aside.set(is_aside, is_strict(node));
     match (is_change, is_aside) {

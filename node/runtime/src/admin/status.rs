@@ -1,4 +1,4 @@
-//! The answer of `/status`: settings of the node, and the figures of its cores as sums.
+//! The answer of `/status`: settings of the node, and the figures of its shards as sums.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use storage::wal::log::LogReport;
 use super::routing::{DelayStatus, KademliaStatus};
 use super::{metrics, readiness};
 use crate::io::clock;
-use crate::node::control::{CoreReport, doubt_advice, total_doubt};
+use crate::node::control::{ShardReport, doubt_advice, total_doubt};
 use crate::node::{Node, resident_bytes};
 
 #[derive(Serialize)]
@@ -51,7 +51,7 @@ pub(super) struct NodeStatus {
     api_address: String,
     p2p_address: String,
     admin_address: String,
-    cores: u8,
+    shards: u8,
     io_driver: &'static str,
     io_driver_reason: String,
     uptime_s: u64,
@@ -146,11 +146,11 @@ struct RecoveryStatus {
 }
 
 impl NodeStatus {
-    /// The status of a node. `status` comes from core 0, `reports` come from all cores.
-    pub(super) fn of(node: &Node, status: RingStatus, reports: &[CoreReport]) -> Self {
+    /// The status of a node. `status` comes from shard 0, `reports` come from all shards.
+    pub(super) fn of(node: &Node, status: RingStatus, reports: &[ShardReport]) -> Self {
         let current = node.current();
         let config = &current.config;
-        let sum = |field: fn(&CoreReport) -> u64| reports.iter().map(field).sum();
+        let sum = |field: fn(&ShardReport) -> u64| reports.iter().map(field).sum();
         Self {
             version: env!("CARGO_PKG_VERSION"),
             name: config.advertise.to_string(),
@@ -169,12 +169,12 @@ impl NodeStatus {
             proximity: config.has_proximity(),
             minority: config.minority.to_string(),
             reads: config.reads.word(),
- eviction: config.eviction.word(),
+ eviction: storage::store::Eviction::word_of(config.eviction.features()),
  ttl_default_s: config.ttl_default.as_secs(),
-            format: reports.iter().map(|core| core.format).min().unwrap_or(2),
-            format_advice: reports.iter().all(|core| core.awaits_upgrade).then_some(
+            format: reports.iter().map(|shard| shard.format).min().unwrap_or(2),
+            format_advice: reports.iter().all(|shard| shard.awaits_upgrade).then_some(
                 "the ring is not linearizable before format 4: install this version on all \
-                     hosts, then run `chordite upgrade`").or_else(|| reports.iter().all(|core| core.lacks_format_5).then_some("the ring has no sets and deltas before format 5: install this version on all hosts, then run `chordite upgrade`")),
+                     hosts, then run `chordite upgrade`").or_else(|| reports.iter().all(|shard| shard.lacks_format_5).then_some("the ring has no sets and deltas before format 5: install this version on all hosts, then run `chordite upgrade`")),
             stabilize_interval_ms: config.stabilize_interval.as_millis(),
             reach_timeout_ms: config.reach_timeout.as_millis(),
             replication: config.replication,
@@ -183,26 +183,26 @@ impl NodeStatus {
             api_address: config.api_address.to_string(),
             p2p_address: config.p2p_address.to_string(),
             admin_address: config.admin_address.to_string(),
-            cores: config.shards,
+            shards: config.shards,
             io_driver: node.choice.driver.name(),
             io_driver_reason: node.choice.reason.clone(),
             uptime_s: clock::monotonic().as_secs(),
             is_ready: readiness::is_ready(&readiness::checks(node, Ok(reports))),
             memory: MemoryStatus {
                 resident_bytes: resident_bytes(),
-                store_bytes: sum(|core| core.memory.bytes_used),
-                payload_bytes: sum(|core| core.memory.payload_bytes),
-                overhead_bytes: sum(|core| core.memory.overhead_bytes),
-                store_bytes_max: sum(|core| core.memory.memory_max),
+                store_bytes: sum(|shard| shard.memory.bytes_used),
+                payload_bytes: sum(|shard| shard.memory.payload_bytes),
+                overhead_bytes: sum(|shard| shard.memory.overhead_bytes),
+                store_bytes_max: sum(|shard| shard.memory.memory_max),
             },
-            records: sum(|core| core.memory.records),
+            records: sum(|shard| shard.memory.records),
             copies: CopiesStatus {
-                slots_served: sum(|core| core.copies.served),
-                slots_unserved: sum(|core| core.copies.unserved),
-                slots_lacking: sum(|core| core.copies.incomplete()),
-                slots_leaving: sum(|core| core.copies.leaving),
-                records_sent: sum(|core| core.counters.copied_records),
-                bytes_sent: sum(|core| core.counters.copied_bytes),
+                slots_served: sum(|shard| shard.copies.served),
+                slots_unserved: sum(|shard| shard.copies.unserved),
+                slots_lacking: sum(|shard| shard.copies.incomplete()),
+                slots_leaving: sum(|shard| shard.copies.leaving),
+                records_sent: sum(|shard| shard.counters.copied_records),
+                bytes_sent: sum(|shard| shard.counters.copied_bytes),
                 clock_skew_ms: metrics::clock_skew_ms(reports),
             },
             doubt: DoubtStatus::of(reports),
@@ -211,28 +211,28 @@ impl NodeStatus {
                 .flat_map(|it| it.hosts_down.clone())
                 .collect(),
             leave_warning: node.retirement.warning.get().cloned(),
-            clock_correction_ms: reports.first().map_or(0, |core| core.clock_correction_ms),
+            clock_correction_ms: reports.first().map_or(0, |shard| shard.clock_correction_ms),
             wal: config
                 .data_dir
                 .as_ref()
                 .map(|_| LogStatus::of(node, reports)),
             recovery: RecoveryStatus {
                 seconds: node.phase().recovery().as_secs_f64(),
-                records: sum(|core| core.recovery.records),
-                bytes: sum(|core| core.recovery.bytes_read),
-                torn_bytes: sum(|core| core.recovery.torn_bytes),
+                records: sum(|shard| shard.recovery.records),
+                bytes: sum(|shard| shard.recovery.bytes_read),
+                torn_bytes: sum(|shard| shard.recovery.torn_bytes),
             },
-            clients: reports.iter().map(|core| core.api_open).sum(),
-            links_accepted: reports.iter().map(|core| core.links_open.0).sum(),
-            links_dialled: reports.iter().map(|core| core.links_open.1).sum(),
+            clients: reports.iter().map(|shard| shard.api_open).sum(),
+            links_accepted: reports.iter().map(|shard| shard.links_open.0).sum(),
+            links_dialled: reports.iter().map(|shard| shard.links_open.1).sum(),
             status,
         }
     }
 }
 
 impl DoubtStatus {
-    fn of(reports: &[CoreReport]) -> Self {
-        let doubt = total_doubt(reports.iter().map(|core| &core.doubt));
+    fn of(reports: &[ShardReport]) -> Self {
+        let doubt = total_doubt(reports.iter().map(|shard| &shard.doubt));
         Self {
             slots: doubt.in_doubt,
             awaited: doubt.awaited.iter().map(ToString::to_string).collect(),
@@ -245,8 +245,8 @@ impl DoubtStatus {
 }
 
 impl LogStatus {
-    fn of(node: &Node, reports: &[CoreReport]) -> Self {
-        let logs = || reports.iter().filter_map(|core| core.log.as_ref());
+    fn of(node: &Node, reports: &[ShardReport]) -> Self {
+        let logs = || reports.iter().filter_map(|shard| shard.log.as_ref());
         let sum = |field: fn(&LogReport) -> u64| logs().map(field).sum();
         let refusal =
             readiness::refusal(reports).map(|(shard, why)| format!("shard {shard}: {why}"));

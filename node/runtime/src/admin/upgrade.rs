@@ -81,7 +81,7 @@ pub(super) async fn post(
         );
         return Err(Refusal(StatusCode::GATEWAY_TIMEOUT, why));
     }
-    // Only one core of each host has confirmed. The others get the level by mail.
+    // Only one shard of each host has confirmed. The others get the level by mail.
     tokio::time::sleep(POLL_PAUSE).await;
     let lacking = not_in_sync(&hosts_in_sync(&node).await?);
     Ok(if lacking.is_empty() {
@@ -122,7 +122,7 @@ fn not_in_sync(members: &[RingMember]) -> Vec<String> {
     first.filter_map(reason).collect()
 }
 
-/// Lets core 0 tell its levels, and waits a while for answers of at least `level`.
+/// Lets shard 0 tell its levels, and waits a while for answers of at least `level`.
 async fn answers(
     node: &Node,
     tell: fn(&mut Core),

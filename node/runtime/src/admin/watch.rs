@@ -28,7 +28,7 @@ struct Watcher {
     key: Key,
     /// The id of the last event that the client got: the ETag of the value, or `absent`.
     told: Option<String>,
-    /// The sender waits here until the core has it.
+    /// The sender waits here until the shard has it.
     notices: (Option<mpsc::Sender<()>>, mpsc::Receiver<()>),
     /// When the key is read without a notice: at its expiry, after an error, or in case one was lost.
     read_at: Instant,

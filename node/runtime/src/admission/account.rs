@@ -1,4 +1,4 @@
-//! The parts that one client has of a core's limits, and its waits for more. Connections of all
+//! The parts that one client has of a shard's limits, and its waits for more. Connections of all
 //! protocols have an account.
 
 use std::cell::{Cell, RefCell};
@@ -17,7 +17,7 @@ use crate::limits::{
 };
 
 pub(crate) struct Account {
-    /// The load of its requests in progress, and as much of it as counts towards the core's limit.
+    /// The load of its requests in progress, and as much of it as counts towards the shard's limit.
     load: Cell<usize>,
     requests: Part,
     is_on_allowance: Cell<bool>,

@@ -1,5 +1,5 @@
-//! Divides `buffers_max` among the cores as they need it, because one connection may need more than
-//! an equal part. Each core keeps a reserve, and may use the memory that no other core has claimed.
+//! Divides `buffers_max` among the shards as they need it, because one connection may need more than
+//! an equal part. Each shard keeps a reserve, and may use the memory that no other shard has claimed.
 //! The HTTP servers claim their memory too.
 
 use std::cell::Cell;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::share::Share;
 use crate::limits::REST_MIN;
 
-/// The bytes that the HTTP servers of a node use, and its cores beyond their reserves.
+/// The bytes that the HTTP servers of a node use, and its shards beyond their reserves.
 #[derive(Clone, Default)]
 pub(crate) struct Claims(Arc<Sums>);
 
@@ -21,7 +21,7 @@ struct Sums {
     of_http: AtomicUsize,
 }
 
-/// Memory of an HTTP client; dropping it gives the memory back to the cores.
+/// Memory of an HTTP client; dropping it gives the memory back to the shards.
 pub(crate) struct Claim {
     claims: Claims,
     bytes: usize,
@@ -40,7 +40,7 @@ impl Claims {
         self.0.of_http.load(Ordering::Relaxed)
     }
 
-    /// Whether any memory is left beside the claims and the cores' reserves.
+    /// Whether any memory is left beside the claims and the shards' reserves.
     pub(crate) fn leave_room(&self, buffers_max: u64) -> bool {
         (self.0.all.load(Ordering::Relaxed) as u64)
             < buffers_max - buffers_max / RESERVE_PART as u64
@@ -55,15 +55,15 @@ impl Drop for Claim {
     }
 }
 
-/// One core's access to `buffers_max`.
+/// One shard's access to `buffers_max`.
 pub(crate) struct BufferPool {
-    /// The memory of this core's connections. [`BufferPool::balance`] sets its limit.
+    /// The memory of this shard's connections. [`BufferPool::balance`] sets its limit.
     pub(crate) share: Rc<Share>,
     claims: Claims,
     own_claim: Cell<usize>,
     node_max: Cell<usize>,
-    pub(crate) cores: usize,
-    /// `node_max` divided by `cores`.
+    pub(crate) shards: usize,
+    /// `node_max` divided by `shards`.
     equal_part: Cell<usize>,
     /// The holder of the overdraft has the second reference.
     overdraft: Rc<()>,
@@ -72,7 +72,7 @@ pub(crate) struct BufferPool {
     swept_at: Cell<Duration>,
 }
 
-/// Lets one client of a core finish its request or get its answer although no memory is free. Clients
+/// Lets one client of a shard finish its request or get its answer although no memory is free. Clients
 /// that fill the memory would otherwise wait for each other.
 pub(crate) type Overdraft = Rc<()>;
 
@@ -85,13 +85,13 @@ pub(crate) struct Stall {
 }
 
 impl BufferPool {
-    pub(crate) fn new(claims: Claims, cores: u8, buffers_max: u64) -> Self {
+    pub(crate) fn new(claims: Claims, shards: u8, buffers_max: u64) -> Self {
         let pool = Self {
             share: Share::new(0),
             claims,
             own_claim: Cell::default(),
             node_max: Cell::default(),
-            cores: cores.into(),
+            shards: shards.into(),
             equal_part: Cell::default(),
             overdraft: Rc::default(),
             stall: Cell::default(),
@@ -104,7 +104,7 @@ impl BufferPool {
     pub(crate) fn set_max(&self, buffers_max: u64) {
         let bytes = usize::try_from(buffers_max).unwrap_or(usize::MAX);
         self.node_max.set(bytes);
-        self.equal_part.set(bytes / self.cores);
+        self.equal_part.set(bytes / self.shards);
         self.balance();
     }
 
@@ -112,7 +112,7 @@ impl BufferPool {
         self.equal_part.get()
     }
 
-    /// Tells the other cores how much this one uses, and takes the rest as its limit.
+    /// Tells the other shards how much this one uses, and takes the rest as its limit.
     pub(crate) fn balance(&self) {
         let reserve = self.equal_part() / RESERVE_PART;
         let claim = self.share.taken().saturating_sub(reserve) / CLAIM_BYTES * CLAIM_BYTES;
@@ -121,7 +121,7 @@ impl BufferPool {
             self.claims.0.all.fetch_add(change, Ordering::Relaxed);
         }
         let others = self.claims.0.all.load(Ordering::Relaxed) - claim;
-        let common = self.node_max.get() - reserve * self.cores;
+        let common = self.node_max.get() - reserve * self.shards;
         self.share.set_max(reserve + common.saturating_sub(others));
     }
 
@@ -181,13 +181,13 @@ impl BufferPool {
     }
 }
 
-/// A core's reserve is its equal part divided by this.
+/// A shard's reserve is its equal part divided by this.
 const RESERVE_PART: usize = 8;
 
 /// The time between two sweeps while half of the memory is in use.
 const SCARCE_SWEEP_PAUSE: Duration = Duration::from_millis(100);
 
-/// Claims change in steps of this size, so that cores seldom write to the shared counter.
+/// Claims change in steps of this size, so that shards seldom write to the shared counter.
 const CLAIM_BYTES: usize = 64 * 1024;
 
 #[cfg(test)]
@@ -196,7 +196,7 @@ mod tests {
     use crate::admission::share::Part;
 
     #[test]
-    fn a_core_may_use_all_but_the_reserves_of_the_others() {
+    fn a_shard_may_use_all_but_the_reserves_of_the_others() {
         let claims = Claims::default();
         let pools = [(); 2].map(|()| BufferPool::new(claims.clone(), 2, 16 << 20));
         let part = Part::of(&pools[0].share);

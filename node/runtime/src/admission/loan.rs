@@ -1,4 +1,4 @@
-//! The overdraft of a core, while one client has it. It covers one request or one answer, and the client
+//! The overdraft of a shard, while one client has it. It covers one request or one answer, and the client
 //! repays it before its next request, unless it has to send more first.
 
 use super::buffer_pool::Overdraft;

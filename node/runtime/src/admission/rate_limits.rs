@@ -1,4 +1,4 @@
-//! Limits for each client address: requests a second, and open connections. All cores share one
+//! Limits for each client address: requests a second, and open connections. All shards share one
 //! table. A connection looks its address up once, when it is accepted. After that each request
 //! costs one atomic operation, and nothing if no limit is set.
 

@@ -27,7 +27,7 @@ use crate::limits::{
     WORK_PER_TURN,
 };
 
-/// The waiting connections of a core. Peers and handshakes have queues of their own.
+/// The waiting connections of a shard. Peers and handshakes have queues of their own.
 #[derive(Default)]
 pub(crate) struct ReadyQueue {
     /// Work done for connections in this turn, and how much of it when the clock was last read.

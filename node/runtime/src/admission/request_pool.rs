@@ -1,5 +1,5 @@
-//! Divides `requests_max` among the cores. An equal part may be too small for one pipeline, so the cores then keep
-//! less, and borrow the rest while their clients wait. A larger part needs no loans: more requests on one core
+//! Divides `requests_max` among the shards. An equal part may be too small for one pipeline, so the shards then keep
+//! less, and borrow the rest while their clients wait. A larger part needs no loans: more requests on one shard
 //! would only make each of them wait longer.
 
 use std::cell::Cell;
@@ -11,25 +11,25 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::share::Share;
 use crate::limits::{API_IN_FLIGHT_MAX, REQUESTS_PER_SLICE};
 
-/// One core's access to `requests_max`.
+/// One shard's access to `requests_max`.
 pub(crate) struct RequestPool {
-    /// The requests of this core's clients. [`RequestPool::balance`] sets its limit.
+    /// The requests of this shard's clients. [`RequestPool::balance`] sets its limit.
     pub(crate) share: Rc<Share>,
-    cores: usize,
-    /// The part that this core always has. It has room for a request of any size.
+    shards: usize,
+    /// The part that this shard always has. It has room for a request of any size.
     reserve: Cell<usize>,
     /// The rest of the node's limit.
     common: Cell<usize>,
     loan: Cell<usize>,
-    /// The sum of the loans of all cores.
+    /// The sum of the loans of all shards.
     lent: Arc<AtomicUsize>,
 }
 
 impl RequestPool {
-    pub(crate) fn new(lent: Arc<AtomicUsize>, cores: u8, requests_max: usize) -> Self {
+    pub(crate) fn new(lent: Arc<AtomicUsize>, shards: u8, requests_max: usize) -> Self {
         let pool = Self {
             share: Share::new(0),
-            cores: cores.into(),
+            shards: shards.into(),
             reserve: Cell::default(),
             common: Cell::default(),
             loan: Cell::default(),
@@ -40,13 +40,13 @@ impl RequestPool {
     }
 
     pub(crate) fn set_max(&self, requests_max: usize) {
-        let part = requests_max / self.cores;
+        let part = requests_max / self.shards;
         let lacking = PART_WANTED.saturating_sub(part);
         let common = lacking.min((requests_max - part) / 2);
-        let reserve = ((requests_max - common) / self.cores).max(REQUESTS_PER_SLICE);
+        let reserve = ((requests_max - common) / self.shards).max(REQUESTS_PER_SLICE);
         self.reserve.set(reserve);
         self.common
-            .set(common.min(requests_max.saturating_sub(reserve * self.cores)));
+            .set(common.min(requests_max.saturating_sub(reserve * self.shards)));
         self.share.set_max(reserve);
     }
 
@@ -62,7 +62,7 @@ impl RequestPool {
         let renew = |lent: usize| {
             let room = common.saturating_sub(lent - old);
             allowed = match do_clients_wait {
-                // Each borrower leaves some room, so that the loans of busy cores become equal.
+                // Each borrower leaves some room, so that the loans of busy shards become equal.
                 true => room - room / LEFT_PART,
                 false => used.min(old).min(room),
             };
@@ -75,7 +75,7 @@ impl RequestPool {
     }
 }
 
-/// The part from which on a core needs no loan: two full pipelines.
+/// The part from which on a shard needs no loan: two full pipelines.
 const PART_WANTED: usize = 2 * API_IN_FLIGHT_MAX;
 
 /// A borrower leaves the free room divided by this.
@@ -86,20 +86,20 @@ mod tests {
     use super::*;
     use crate::admission::share::Part;
 
-    /// Lets the first `busy` cores take all that they get, in each of many turns. Returns their last requests.
-    fn compete(cores: &[(RequestPool, Part)], busy: usize, requests_max: usize) -> Vec<usize> {
+    /// Lets the first `busy` shards take all that they get, in each of many turns. Returns their last requests.
+    fn compete(shards: &[(RequestPool, Part)], busy: usize, requests_max: usize) -> Vec<usize> {
         for _ in 0..1_000 {
-            for (number, (pool, part)) in cores.iter().enumerate() {
+            for (number, (pool, part)) in shards.iter().enumerate() {
                 pool.balance(number < busy);
                 part.set(if number < busy { pool.share.max() } else { 0 });
                 let held = |(pool, part): &(RequestPool, Part)| part.held().max(pool.share.max());
-                assert!(cores.iter().map(held).sum::<usize>() <= requests_max);
+                assert!(shards.iter().map(held).sum::<usize>() <= requests_max);
             }
         }
-        cores[..busy].iter().map(|(_, it)| it.held()).collect()
+        shards[..busy].iter().map(|(_, it)| it.held()).collect()
     }
 
-    fn cores(count: u8, requests_max: usize) -> Vec<(RequestPool, Part)> {
+    fn shards(count: u8, requests_max: usize) -> Vec<(RequestPool, Part)> {
         let lent = Arc::default();
         let pools = (0..count).map(|_| RequestPool::new(Arc::clone(&lent), count, requests_max));
         pools
@@ -110,23 +110,23 @@ mod tests {
 
     /// Regression: with 16 shards and a limit of 800, a lone pipeline had 50 requests in progress.
     #[test]
-    fn a_busy_core_borrows_for_a_full_pipeline_and_shares_with_later_ones() {
-        let cores = cores(16, 800);
+    fn a_busy_shard_borrows_for_a_full_pipeline_and_shares_with_later_ones() {
+        let shards = shards(16, 800);
         for busy in [1, 2, 16, 1] {
-            let held = compete(&cores, busy, 800);
+            let held = compete(&shards, busy, 800);
             let least = API_IN_FLIGHT_MAX / busy;
             assert!(held.iter().all(|it| *it >= least.max(40)), "{held:?}");
         }
-        compete(&cores, 0, 800);
-        assert_eq!(cores[0].0.lent.load(Relaxed), 0);
+        compete(&shards, 0, 800);
+        assert_eq!(shards[0].0.lent.load(Relaxed), 0);
     }
 
     #[test]
-    fn a_lone_core_and_those_with_default_parts_need_no_loans() {
+    fn a_lone_shard_and_those_with_default_parts_need_no_loans() {
         for (count, part) in [(1, 64), (1, 800), (16, 800), (64, 512)] {
             let requests_max = usize::from(count) * part;
-            let cores = cores(count, requests_max);
-            assert_eq!(compete(&cores, 1, requests_max), [part]);
+            let shards = shards(count, requests_max);
+            assert_eq!(compete(&shards, 1, requests_max), [part]);
         }
     }
 }

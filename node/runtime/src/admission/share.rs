@@ -1,4 +1,4 @@
-//! Limits that all connections of a core share, such as requests in progress and memory of buffers.
+//! Limits that all connections of a shard share, such as requests in progress and memory of buffers.
 
 use std::cell::Cell;
 use std::rc::Rc;

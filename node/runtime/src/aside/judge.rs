@@ -15,7 +15,7 @@ pub(crate) struct Judge {
     able_since: Option<Duration>,
 }
 
-/// The state of one core, or of all of them.
+/// The state of one shard, or of all of them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Sight {
     pub(crate) is_member: bool,
@@ -57,13 +57,13 @@ impl Judge {
 }
 
 impl Sight {
-    /// The passes over all slots are left out for a core that serves, unless the node `is_aside`.
+    /// The passes over all slots are left out for a shard that serves, unless the node `is_aside`.
     pub(crate) fn of(core: &Core, is_aside: bool) -> Self {
         let replica = core.replica();
         let serves = Slot::all().any(|slot| replica.is_serving(slot));
         let needs_majority = replica.protocol().writes_need_majority();
         let is_suspect = needs_majority && (is_aside || !serves);
-        // The copies follow the ring a little later, so only core 0 can tell a join from a cut.
+        // The copies follow the ring a little later, so only shard 0 can tell a join from a cut.
         let is_alone = core.ring().is_some() && core.members_known() == 0;
         Self {
             is_member: core.is_member(),
@@ -75,10 +75,10 @@ impl Sight {
         }
     }
 
-    pub(crate) fn of_node(cores: &[Self]) -> Self {
-        let any = |fact: fn(&Self) -> bool| cores.iter().any(fact);
+    pub(crate) fn of_node(shards: &[Self]) -> Self {
+        let any = |fact: fn(&Self) -> bool| shards.iter().any(fact);
         Self {
-            is_member: cores.iter().all(|it| it.is_member),
+            is_member: shards.iter().all(|it| it.is_member),
             needs_majority: any(|it| it.needs_majority),
             serves: any(|it| it.serves),
             is_claiming: any(|it| it.is_claiming),
@@ -92,7 +92,7 @@ impl Sight {
         self.is_idle() && self.has_doubt && !self.is_deserted
     }
 
-    /// Whether the node may turn out to be cut off without further news from its cores.
+    /// Whether the node may turn out to be cut off without further news from its shards.
     pub(crate) const fn is_uncertain(self) -> bool {
         self.needs_majority && (self.is_claiming || !self.serves)
     }

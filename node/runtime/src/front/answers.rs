@@ -1,4 +1,4 @@
-//! Passes the answers of the core to the connections.
+//! Passes the answers of the shard to the connections.
 
 use std::rc::Rc;
 
@@ -23,7 +23,7 @@ use crate::limits::BYTES_PER_WORK;
 pub(crate) struct Answered(Option<Rc<ApiConnection>>);
 
 impl ApiConnections {
-    /// Passes an answer of the core to its connection. After the last one, call
+    /// Passes an answer of the shard to its connection. After the last one, call
     /// [`ApiConnections::end_answers`].
     #[inline(always)]
     pub(crate) fn answer(
@@ -106,7 +106,7 @@ impl ApiConnections {
         self.release(connection);
     }
 
-    /// The answer to a GET that another core serves has to wait for that core's disk.
+    /// The answer to a GET that another shard serves has to wait for that shard's disk.
     pub(crate) fn wait(&self, ticket: ApiTicket) {
         let connection = self.get(ticket.place);
         if let (Some(connection), Number::Asked(number)) = (connection, ticket.number) {

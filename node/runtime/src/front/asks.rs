@@ -1,4 +1,4 @@
-//! The requests whose answers go to tasks of this core, and not straight to a client.
+//! The requests whose answers go to tasks of this shard, and not straight to a client.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -72,7 +72,7 @@ impl Asks {
         }
     }
 
-    /// The same, as soon as the core has room. The first future ends when the request has started.
+    /// The same, as soon as the shard has room. The first future ends when the request has started.
     pub(super) async fn start_soon(
         &self,
         shell: &Shell,
@@ -86,7 +86,7 @@ impl Asks {
         shell.input(|core, now| self.start(core, place, request, now))
     }
 
-    /// Starts a request as soon as the core has room, and waits for its answer.
+    /// Starts a request as soon as the shard has room, and waits for its answer.
     pub(super) async fn ask(
         &self,
         shell: &Shell,
@@ -113,7 +113,7 @@ impl Drop for Permit<'_> {
     }
 }
 
-/// The requests in progress that the tasks of a core divide among themselves.
+/// The requests in progress that the tasks of a shard divide among themselves.
 const REQUESTS_MAX: usize = 4_096;
 
 const ROOM_PAUSE: Duration = Duration::from_millis(5);

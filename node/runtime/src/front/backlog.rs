@@ -1,5 +1,5 @@
 //! The output that a client has not read yet: its own answers, and messages whose bytes it shares with the
-//! other subscribers of its core.
+//! other subscribers of its shard.
 
 use std::collections::VecDeque;
 use std::rc::Rc;

@@ -1,5 +1,5 @@
 //! The one loop that serves the requests in a receive buffer, for each protocol of clients. It
-//! parses a batch, and hands it to the core.
+//! parses a batch, and hands it to the shard.
 
 use std::rc::Rc;
 

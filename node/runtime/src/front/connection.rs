@@ -359,7 +359,7 @@ impl ApiConnection {
                     Protocol::Resp(session) => session.borrow_mut().serve(&mut slice, core, buffer),
                 }
             });
-            // The next request may wait for an answer that is in the core's outputs already. Carry
+            // The next request may wait for an answer that is in the shard's outputs already. Carry
             // these out and try again first.
             let waits = matches!(served, Served::Paused | Served::Full);
             if !waits || buffer.unread().len() == unread {

@@ -1,4 +1,4 @@
-//! All connections of a core's clients, whatever protocol they speak.
+//! All connections of a shard's clients, whatever protocol they speak.
 
 use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
@@ -63,7 +63,7 @@ pub(crate) struct ApiConnections {
     next_relief: Cell<Duration>,
     /// Notified when a connection closes.
     pub(crate) closed: Notify,
-    /// Opened when the core stops to accept connections.
+    /// Opened when the shard stops to accept connections.
     pub(crate) closing: Gate,
     pub(crate) counts: ApiCounts,
     pub(super) name: NodeName,
@@ -222,7 +222,7 @@ impl ApiConnections {
         connection
     }
 
-    /// Call this when a connection has ended. Its place stays in use until the core has answered
+    /// Call this when a connection has ended. Its place stays in use until the shard has answered
     /// all requests of the connection.
     pub(crate) fn close(&self, connection: &ApiConnection) {
         connection.is_closed.set(true);
@@ -300,7 +300,7 @@ impl ApiConnections {
         } = &self.shell.admission;
         let wanted = ready.clients().bytes;
         let is_short = wanted > buffers.supply() || memory.taken() > memory.max();
-        // The requests of clients that do not read can fill the core too.
+        // The requests of clients that do not read can fill the shard too.
         if !is_short && self.shell.has_room() {
             return buffers.end_stall();
         }

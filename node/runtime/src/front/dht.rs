@@ -1,7 +1,7 @@
 //! Serves the requests of the DHT API. They are parsed in place.
 //!
-//! If this core has the key of a GET, the value is copied from the store straight into the
-//! connection's output. All other requests go through the core, which returns the answer with the
+//! If this shard has the key of a GET, the value is copied from the store straight into the
+//! connection's output. All other requests go through the shard, which returns the answer with the
 //! request's ticket.
 
 use engine::core::Core;
@@ -18,7 +18,7 @@ use super::ordered::{Form, Number, load};
 use crate::count::bump;
 use crate::limits::BYTES_PER_WORK;
 
-/// The DHT API, with the number of PUTs since the core's outputs were carried out.
+/// The DHT API, with the number of PUTs since the shard's outputs were carried out.
 #[derive(Default)]
 pub(super) struct Dht {
     puts: usize,
@@ -79,7 +79,7 @@ impl Dialect for Dht {
     }
 }
 
-/// Passes a PUT to the core. The error says why the PUT may not start yet.
+/// Passes a PUT to the shard. The error says why the PUT may not start yet.
 fn put(
     slice: &mut Slice<'_>,
     core: &mut Core,
@@ -111,8 +111,8 @@ fn put(
     Ok(())
 }
 
-/// Answers a GET at once if this core has the key and no write of it waits for the disk.
-/// Otherwise passes the GET to the core. The error says why the GET may not start yet.
+/// Answers a GET at once if this shard has the key and no write of it waits for the disk.
+/// Otherwise passes the GET to the shard. The error says why the GET may not start yet.
 fn get(slice: &mut Slice<'_>, core: &mut Core, key: &Key, located: &Located) -> Result<(), Served> {
     let queue = &mut *slice.queue;
     if queue.must_read_wait(key) {
@@ -185,6 +185,6 @@ pub(super) fn write_value(out: &mut Vec<u8>, key: &Key, value: &[u8]) {
 /// The work that a PUT costs more than a GET.
 const PUT_WORK: usize = 3;
 
-/// PUTs after which the core's outputs are carried out. This limits the PUTs in progress, all of
+/// PUTs after which the shard's outputs are carried out. This limits the PUTs in progress, all of
 /// which are compared with each later request.
 const PUTS_PER_BATCH: usize = 32;

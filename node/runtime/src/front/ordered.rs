@@ -53,7 +53,7 @@ pub(crate) struct ApiQueue {
     writes_waiting: usize,
     /// Requests among those that wait whose answers may contain a long value.
     values_waiting: usize,
-    /// Reads that other cores of this node will answer at once.
+    /// Reads that other shards of this node will answer at once.
     near: usize,
     /// The number of the last pipeline, which is the requests of one receive, and of the one whose
     /// answers begin the output.
@@ -142,7 +142,7 @@ struct Asked {
     has_published: bool,
     /// Bytes of the value that the request holds until it ends.
     held_bytes: u32,
-    /// Whether another core of this node will answer it at once.
+    /// Whether another shard of this node will answer it at once.
     is_near: bool,
     /// The place of the answer in [`ApiQueue::held`]; `None` while the request is in progress.
     answer: Option<Range<usize>>,
@@ -237,7 +237,7 @@ impl ApiQueue {
         write.map_or(self.first_asked.into(), |it| 1 << 32 | u64::from(it.number))
     }
 
-    /// The load that one more GET adds. On a busy core, the first one of a client goes alone.
+    /// The load that one more GET adds. On a busy shard, the first one of a client goes alone.
     pub(crate) fn read_load(&self) -> usize {
         self.answer_bytes.known().map_or(REQUESTS_ALLOWANCE, load)
     }
@@ -510,9 +510,9 @@ impl ApiQueue {
         });
     }
 
-    /// Notes that `taker` has the read that was added last. If that is another core of this node,
+    /// Notes that `taker` has the read that was added last. If that is another shard of this node,
     /// the writer waits for its answer, so that several answers leave in one send: a send costs
-    /// more than the way to another core and back.
+    /// more than the way to another shard and back.
     pub(crate) fn hand(&mut self, taker: Taker) {
         if let (Taker::Core, Some(asked)) = (taker, self.asked.back_mut()) {
             asked.is_near = true;
@@ -640,7 +640,7 @@ impl ApiQueue {
         is_full
     }
 
-    /// Whether there is output, and no other core is about to add to it.
+    /// Whether there is output, and no other shard is about to add to it.
     pub(crate) fn may_send(&self) -> bool {
         self.has_output() && self.near == 0
     }

@@ -1,6 +1,6 @@
 //! The connections of clients that speak RESP, the protocol of Redis.
 //!
-//! Commands on keys go through the core, like the requests of the DHT API. Commands about the whole
+//! Commands on keys go through the shard, like the requests of the DHT API. Commands about the whole
 //! node are questions that the admin thread answers.
 //!
 //! `intake` parses commands, `dispatch` starts each one as a [`Turn`], and `requests` passes its reads and

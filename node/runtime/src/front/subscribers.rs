@@ -1,4 +1,4 @@
-//! The subscribers on one core: knows their topics, and gives them their messages.
+//! The subscribers on one shard: knows their topics, and gives them their messages.
 
 mod laggards;
 mod leases;
@@ -145,7 +145,7 @@ impl Subscribers {
 }
 
 /// Checks that the client at `place`, whose subscriptions have the weight `own`, may add some.
-/// If the core is full, a client with twice as many has to go.
+/// If the shard is full, a client with twice as many has to go.
 pub(super) fn make_room(
     api: &Rc<ApiConnections>,
     place: u32,
@@ -160,10 +160,10 @@ pub(super) fn make_room(
         });
         Err(format!("ERR {why}"))
     };
-    if own + added > Topic::PER_CORE_MAX {
-        return refuse("a client has", Topic::PER_CORE_MAX);
+    if own + added > Topic::PER_SHARD_MAX {
+        return refuse("a client has", Topic::PER_SHARD_MAX);
     }
-    while api.subscribers.weight.get() + added > CORE_WEIGHT_MAX {
+    while api.subscribers.weight.get() + added > SHARD_WEIGHT_MAX {
         let places = api.places.borrow();
         let others = places
             .iter()
@@ -172,12 +172,12 @@ pub(super) fn make_room(
         let largest = others.max_by_key(|it| it.subscription_weight());
         let Some(largest) = largest.filter(|it| it.subscription_weight() >= 2 * (own + added))
         else {
-            return refuse("the clients of a core have", CORE_WEIGHT_MAX);
+            return refuse("the clients of a shard have", SHARD_WEIGHT_MAX);
         };
         api.shell.warn("largest subscriber", |left_out| {
             tracing::warn!(
                 left_out,
-                "closing the client with the most subscriptions, because those of a core have at most {CORE_WEIGHT_MAX}"
+                "closing the client with the most subscriptions, because those of a shard have at most {SHARD_WEIGHT_MAX}"
             );
         });
         largest.end();
@@ -235,7 +235,7 @@ pub(super) fn weight(topic: &Topic) -> usize {
 }
 
 /// It leaves room for others beside a client at its own limit. A broker takes a third more.
-const CORE_WEIGHT_MAX: usize = Topic::PER_CORE_MAX / 2 * 3;
+const SHARD_WEIGHT_MAX: usize = Topic::PER_SHARD_MAX / 2 * 3;
 /// Room for the length and the line ends of a word.
 const FRAMING_BYTES: usize = 16;
 /// A text up to this length is copied for each pattern, because a chunk of its own would cost more.

@@ -1,4 +1,4 @@
-//! A ticket tells which request of this core an answer of the engine belongs to. The engine reads
+//! A ticket tells which request of this shard an answer of the engine belongs to. The engine reads
 //! bits 32–61 as well: it keeps the requests of a connection on one slot in order.
 //!
 //! | bits | 62–63 | 32–61 | 0–31 |

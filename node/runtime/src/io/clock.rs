@@ -1,4 +1,4 @@
-//! The clocks of a core. Monotonic time counts while the machine is suspended, because leases rest on
+//! The clocks of a shard. Monotonic time counts while the machine is suspended, because leases rest on
 //! it. The engine itself never reads a clock.
 
 use std::cell::Cell;
@@ -132,7 +132,7 @@ pub(crate) fn explain_correction(correction_ms: i64) -> String {
     )
 }
 
-/// The monotonic time of the cores, for other threads.
+/// The monotonic time of the shards, for other threads.
 pub(crate) fn monotonic() -> Duration {
     let start = start();
     since_boot().saturating_sub(start)

@@ -1,4 +1,4 @@
-//! Deadlines of connections. Each connection has a watchdog; the watchdogs of a core share one queue
+//! Deadlines of connections. Each connection has a watchdog; the watchdogs of a shard share one queue
 //! and one timer. When a watchdog is disarmed or armed again, its old entry stays in the queue and
 //! is skipped when its time comes. So arming costs at most one push, and none if an earlier entry
 //! is still there.

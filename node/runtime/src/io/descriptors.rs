@@ -1,6 +1,6 @@
 //! Divides the file descriptors of the process. The log, the links to peers and the admin server
 //! have a reserve that clients cannot use. The limit of open files decides how many connections
-//! there may be. The HTTP port borrows the files that the clients of the cores do not use.
+//! there may be. The HTTP port borrows the files that the clients of the shards do not use.
 
 use std::io;
 use std::sync::Arc;
@@ -28,9 +28,9 @@ pub(crate) struct ConnectionsMax {
 /// The use of the files for clients, which all threads share.
 #[derive(Debug)]
 struct ClientFiles {
-    /// The connections for which each core has files. Each takes two.
+    /// The connections for which each shard has files. Each takes two.
     places: usize,
-    /// The connections of each core.
+    /// The connections of each shard.
     open: Vec<AtomicUsize>,
     /// The files that the HTTP port has borrowed.
     lent: AtomicUsize,
@@ -43,9 +43,9 @@ pub(crate) fn accepts_per_turn(max: usize) -> usize {
 }
 
 impl ConnectionsMax {
-    /// The limits for each of `shards` cores if the process may open `limit` files.
+    /// The limits for each of `shards` shards if the process may open `limit` files.
     pub(crate) fn of(limit: usize, shards: usize) -> Self {
-        let reserve = FILES_OF_PROCESS + shards * (FILES_OF_CORE + DISK_FILES_MAX);
+        let reserve = FILES_OF_PROCESS + shards * (FILES_OF_SHARD + DISK_FILES_MAX);
         let each = limit.saturating_sub(reserve) / shards;
         let part = |percent: usize, files: usize| each.saturating_mul(percent) / 100 / files;
         Self {
@@ -60,11 +60,11 @@ impl ConnectionsMax {
         }
     }
 
-    pub(crate) fn set_open(&self, core: u8, connections: usize) {
-        self.files.open[usize::from(core)].store(connections, Relaxed);
+    pub(crate) fn set_open(&self, shard: u8, connections: usize) {
+        self.files.open[usize::from(shard)].store(connections, Relaxed);
     }
 
-    /// The files that the HTTP port may borrow, and those beyond which a core has to wait. The gap lets the port
+    /// The files that the HTTP port may borrow, and those beyond which a shard has to wait. The gap lets the port
     /// give files back with notice to its clients.
     pub(crate) fn lendable(&self) -> [usize; 2] {
         let ClientFiles { places, open, .. } = &*self.files;
@@ -77,7 +77,7 @@ impl ConnectionsMax {
         self.files.lent.store(files, Relaxed);
     }
 
-    /// Whether a core with `open` connections has to wait for the HTTP port before it accepts further ones.
+    /// Whether a shard with `open` connections has to wait for the HTTP port before it accepts further ones.
     pub(crate) fn awaits_files(&self, open: usize) -> bool {
         let lent = self.files.lent.load(Relaxed);
         let lent = lent.div_ceil(2 * self.files.open.len());
@@ -150,16 +150,16 @@ const FILES_OF_PROCESS_MIN: usize = 32;
 /// folder's lock and what libraries keep open.
 const FILES_OF_PROCESS: usize = 2 * HTTP_PLACES_RESERVED + 64;
 
-/// A core's ring or epoll instance, wakers, timers, listeners, and connections that are closing.
-const FILES_OF_CORE: usize = 48;
+/// A shard's ring or epoll instance, wakers, timers, listeners, and connections that are closing.
+const FILES_OF_SHARD: usize = 48;
 
-/// Links to peers that a core may have in any case.
+/// Links to peers that a shard may have in any case.
 const DIALLED_MIN: usize = 16;
 
-/// Connections of each other kind that a core may have in any case.
+/// Connections of each other kind that a shard may have in any case.
 const CONNECTIONS_MIN: usize = 32;
 
-/// If a core may have fewer clients than this, the log says so.
+/// If a shard may have fewer clients than this, the log says so.
 const CONNECTIONS_TOLD: usize = 1024;
 
 #[cfg(test)]
@@ -202,7 +202,7 @@ mod tests {
         for (limit, shards) in [(1024, 1), (1024, 2), (4096, 2), (1 << 20, 64)] {
             let max = ConnectionsMax::of(limit, shards);
             let files = shards * (2 * max.api + 2 * max.accepted + 4 * max.dialled);
-            let reserve = FILES_OF_PROCESS + shards * (FILES_OF_CORE + DISK_FILES_MAX);
+            let reserve = FILES_OF_PROCESS + shards * (FILES_OF_SHARD + DISK_FILES_MAX);
             assert!(files + reserve <= limit, "{limit} {shards}: {max:?}");
             assert!(max.api >= 64, "{limit} {shards}: {max:?}");
         }

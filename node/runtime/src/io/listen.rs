@@ -1,4 +1,4 @@
-//! Listening sockets: one of each kind for every core, sharing a port with SO_REUSEPORT. They are
+//! Listening sockets: one of each kind for every shard, sharing a port with SO_REUSEPORT. They are
 //! bound before the node starts, but listen only when it serves: earlier clients are refused at
 //! once and need not wait. Connections are accepted with plain system calls when a socket is ready,
 //! so that no accept is in the kernel when a worker stops.

@@ -1,4 +1,4 @@
-//! How tasks of one core wait for each other: a flag with a single waiter, a gate that opens once,
+//! How tasks of one shard wait for each other: a flag with a single waiter, a gate that opens once,
 //! and a race of two futures.
 
 use std::cell::Cell;

@@ -95,7 +95,7 @@ impl ReceiveBuffer {
         self.resize();
         let bytes = std::mem::take(&mut self.bytes);
         let filled = bytes.bytes_init();
-        // The kernel copies a whole receive before this core can do anything else.
+        // The kernel copies a whole receive before this shard can do anything else.
         let end = bytes.capacity().min(filled + RECEIVE_BYTES_MAX);
         bytes.slice_mut(filled..end)
     }

@@ -1,4 +1,4 @@
-//! Connected sockets of a core: their options, and a second handle. That handle makes the first
+//! Connected sockets of a shard: their options, and a second handle. That handle makes the first
 //! sends of a turn, and shuts a connection down while its operations are in the kernel. Operations
 //! are never dropped: they end because the socket is shut down, or through an [`Interrupt`].
 
@@ -45,7 +45,7 @@ pub(crate) struct Writer {
 #[derive(Default)]
 pub(crate) struct FirstSends(Cell<u8>);
 
-/// The second handle of a connection, which any task of its core may use.
+/// The second handle of a connection, which any task of its shard may use.
 pub(crate) struct Closer(Rc<StdStream>);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -325,7 +325,7 @@ fn tcp_info(socket: impl AsFd) -> libc::tcp_info {
 pub(crate) const STALLED: &str = "it has stopped reading its answers, or cannot be reached";
 
 /// The most bytes in one send. The kernel takes some tens of microseconds to copy them, and the
-/// core can do nothing else meanwhile.
+/// shard can do nothing else meanwhile.
 const SEND_BYTES_MAX: usize = 64 * 1024;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Counts the running tasks of a core. A worker ends after the last of them: if its event loop were
+//! Counts the running tasks of a shard. A worker ends after the last of them: if its event loop were
 //! dropped with operations in flight, sockets would stay behind that still accept connections.
 
 use std::cell::Cell;

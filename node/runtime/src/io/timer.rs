@@ -32,7 +32,7 @@ impl Timer {
     }
 
     /// Sleeps until `at`. The sleep always ends with monoio's timer, which wakes its tasks after
-    /// all others. So a late core handles the answers that have arrived, and only then timeouts.
+    /// all others. So a late shard handles the answers that have arrived, and only then timeouts.
     pub(crate) async fn sleep_until(&mut self, mut at: Instant) {
         let wait = at.saturating_duration_since(Instant::now());
         if let Some(file) = &self.0

@@ -1,5 +1,5 @@
 //! Dials a peer: resolves its name, connects within a deadline and runs the link. A separate thread
-//! resolves names, so that a slow resolver never blocks a core.
+//! resolves names, so that a slow resolver never blocks a shard.
 
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::rc::Rc;
@@ -34,7 +34,7 @@ pub(super) async fn live(links: Rc<Links>, name: NodeName, link: Rc<PeerLink>) {
     }
     let was_up = link.is_up();
     links.remove_dialled(&name);
-    if was_up || shell.look(|core| is_alarming(core, &name, &end)) {
+    if was_up || shell.look(|shard| is_alarming(shard, &name, &end)) {
         report(&links, &link, &end);
     } else {
         tracing::debug!("no link {link}: {end}");
@@ -50,8 +50,8 @@ pub(super) async fn live(links: Rc<Links>, name: NodeName, link: Rc<PeerLink>) {
     });
 }
 
-/// Whether a failed dial needs an operator. Only core 0 knows which hosts should answer, and it tries
-/// each neighbour that another core does not reach.
+/// Whether a failed dial needs an operator. Only shard 0 knows which hosts should answer, and it tries
+/// each neighbour that another shard does not reach.
 fn is_alarming(core: &Core, name: &NodeName, end: &LinkEnd) -> bool {
     match end {
         LinkEnd::Unreachable(_) => core.roster().is_some_and(|it| it.expects(name)),

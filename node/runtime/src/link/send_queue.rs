@@ -1,5 +1,5 @@
 //! Frames that wait to be sent on a link. They are collected in chunks: all frames of a turn are
-//! encrypted and sent at once, and a long queue does not keep the core busy for long.
+//! encrypted and sent at once, and a long queue does not keep the shard busy for long.
 
 use std::collections::VecDeque;
 

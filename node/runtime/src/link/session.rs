@@ -1,5 +1,5 @@
 //! One link from its connection to its end. The reader task decrypts received bytes and passes
-//! whole frames to the core. `sending` has the other direction, and `client` the limits of native clients.
+//! whole frames to the shard. `sending` has the other direction, and `client` the limits of native clients.
 
 mod client;
 mod sending;
@@ -64,7 +64,7 @@ pub(crate) struct PeerLink {
     account: Account,
     usage: Usage,
     ending: RefCell<Option<LinkEnd>>,
-    /// The bytes sent, if this core has dialled. Its requests go only over such links.
+    /// The bytes sent, if this shard has dialled. Its requests go only over such links.
     sent: RefCell<SentBytes>,
     /// When the last send was finished, or when the first queued frame came, in monotonic time.
     progress: Cell<Duration>,
@@ -72,14 +72,14 @@ pub(crate) struct PeerLink {
     heard_at: Cell<Duration>,
     /// Whether it is never closed for being idle. Copies and tunnels would have to learn of its end.
     is_pinned: Cell<bool>,
-    /// The other core to which it moves.
+    /// The other shard to which it moves.
     home: Cell<Option<u8>>,
 }
 
 pub(crate) enum Side {
     /// The peer has dialled this node.
     Accepted { number: u64, from: SocketAddr },
-    /// This core has dialled the node of this name.
+    /// This shard has dialled the node of this name.
     Dialled(NodeName),
 }
 
@@ -239,7 +239,7 @@ impl PeerLink {
         outcome
     }
 
-    /// Passes received frames to the core, as many as are allowed now. Returns whether there may be
+    /// Passes received frames to the shard, as many as are allowed now. Returns whether there may be
     /// more.
     fn hand_over(&self, shell: &Shell, called: Option<Need>) -> bool {
         let frames_max = self.frames_allowed(shell, called);
@@ -290,7 +290,7 @@ impl PeerLink {
             && has_more
     }
 
-    /// Returns whether the link belongs to another core. Call this before [`PeerLink::meet`].
+    /// Returns whether the link belongs to another shard. Call this before [`PeerLink::meet`].
     fn begin_move(&self, links: &Links) -> bool {
         let may_move = matches!(self.side, Side::Accepted { .. }) && !self.is_ending();
         let home = self
@@ -334,7 +334,7 @@ impl PeerLink {
         }
     }
 
-    /// Counts the link of a native client towards the connection limits of the core and of its address.
+    /// Counts the link of a native client towards the connection limits of the shard and of its address.
     fn admit(&self, links: &Links) {
         let Side::Accepted { from, .. } = &self.side else {
             return;
@@ -443,13 +443,13 @@ pub(super) async fn live(
     link.set_end(end);
     link.writer.notify();
     let writer = written.await;
-    if let (Some(core), Side::Accepted { from, .. }) = (link.home.get(), &link.side) {
+    if let (Some(shard), Side::Accepted { from, .. }) = (link.home.get(), &link.side) {
         link.watchdog.take();
         let machine = link.machine.replace(Link::accept(&links.config.borrow()));
         match socket::detach(reader, writer) {
             Ok(stream) => {
                 links
-                    .send_home(core, (stream, *from, machine, Some(links.shell.number)))
+                    .send_home(shard, (stream, *from, machine, Some(links.shell.number)))
                     .await;
             }
             Err(error) => return LinkEnd::Broken(error.to_string()),

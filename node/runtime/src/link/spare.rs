@@ -1,4 +1,4 @@
-//! Closes idle links of a core that dials ever new nodes, so that their number stays bounded.
+//! Closes idle links of a shard that dials ever new nodes, so that their number stays bounded.
 
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
@@ -22,7 +22,7 @@ pub(super) enum Spare {
 }
 
 impl Spare {
-    /// `dialled_max` is the number of links for which the core has files.
+    /// `dialled_max` is the number of links for which the shard has files.
     pub(super) fn of(config: &Config, dialled_max: usize) -> Option<Self> {
         match config.routing {
             Routing::Kademlia => Some(Self::WithoutCopies(

@@ -1,4 +1,4 @@
-//! All connections of one core: clients, links, and the callers in the admin thread.
+//! All connections of one shard: clients, links, and the callers in the admin thread.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -38,7 +38,7 @@ pub(crate) struct Connections {
 }
 
 impl Connections {
-    /// Connects a core to its connections.
+    /// Connects a shard to its connections.
     pub(crate) fn of(
         shell: &Rc<Shell>,
         Current { config, identity }: &Current,

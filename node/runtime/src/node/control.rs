@@ -1,4 +1,4 @@
-//! The calls of the admin thread to the cores, which are the only way between them. Each core gets
+//! The calls of the admin thread to the shards, which are the only way between them. Each shard gets
 //! its calls over a bounded channel, and answers over a channel that is made for the call.
 
 use std::collections::BTreeMap;
@@ -41,7 +41,7 @@ use crate::shell::Shell;
 use crate::shell::slices::Slices;
 
 pub(crate) enum Call {
-    /// An operator's request; core 0 knows the ring.
+    /// An operator's request; shard 0 knows the ring.
     Admin(AdminRequest, oneshot::Sender<AdminAnswer>),
     /// A request on a key, in order with those of the HTTP connection that has this number.
     Request(
@@ -56,7 +56,7 @@ pub(crate) enum Call {
     Census(oneshot::Sender<AdminAnswer>),
     /// Take a step of a scan.
     Scan(ScanRequest, oneshot::Sender<AdminAnswer>),
-    /// Ask a core of any host for its slots in doubt.
+    /// Ask a shard of any host for its slots in doubt.
     Inquire(Inquiry, oneshot::Sender<AdminAnswer>),
     /// Join through these nodes.
     Bootstrappers(Vec<proto::peer::NodeName>),
@@ -69,7 +69,7 @@ pub(crate) enum Call {
         is_for_good: bool,
         reply: oneshot::Sender<()>,
     },
-    /// Answer when this core has handed its records over.
+    /// Answer when this shard has handed its records over.
     HandOver(oneshot::Sender<()>),
     /// Make all records of the log durable, and answer then.
     CloseLog(oneshot::Sender<()>),
@@ -146,18 +146,18 @@ impl Health {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct CoreReport {
-    /// Whether the node is a member of its ring, as this core sees it.
+pub(crate) struct ShardReport {
+    /// Whether the node is a member of its ring, as this shard sees it.
     pub(crate) is_member: bool,
-    /// Why it is none yet, if core 0 knows.
+    /// Why it is none yet, if shard 0 knows.
     pub(crate) waiting: Option<String>,
-    /// The hosts that are down, each with the reason. Only core 0 knows them.
+    /// The hosts that are down, each with the reason. Only shard 0 knows them.
     pub(crate) hosts_down: BTreeMap<String, String>,
-    /// Why running hosts may serve without this one, if core 0 knows.
+    /// Why running hosts may serve without this one, if shard 0 knows.
     pub(crate) exclusion: Option<String>,
     /// Whether a host runs although it counts as down.
     pub(super) misses_running_host: bool,
-    /// Whether the node and its neighbours agree. Only core 0, which holds the ring, knows it.
+    /// Whether the node and its neighbours agree. Only shard 0, which holds the ring, knows it.
     pub(crate) is_settled: bool,
     pub(crate) level: FormatLevel,
     pub(crate) format: u8,
@@ -186,12 +186,12 @@ pub(crate) struct CoreReport {
     /// The progress of reading the log, and at the end the findings.
     pub(crate) recovery: RecoveryReport,
     pub(crate) operations: usize,
-    /// Other members in the routing view. Only core 0, which makes the view, knows them.
+    /// Other members in the routing view. Only shard 0, which makes the view, knows them.
     pub(crate) members_known: usize,
-    /// The peers in the core's failure detector.
+    /// The peers in the shard's failure detector.
     pub(crate) peers: Vec<(NodeName, PeerState)>,
     pub(crate) peers_given_up: u64,
-    /// By how much the core's timers were late in the last seconds.
+    /// By how much the shard's timers were late in the last seconds.
     pub(crate) lateness: Duration,
     /// The extra hops of lookups, and the round trips measured for proximity.
     pub(crate) hedges: u64,
@@ -212,7 +212,7 @@ pub(crate) struct CoreReport {
     /// Links open: accepted and dialled.
     pub(crate) links_open: (usize, usize),
     pub(crate) links: LinkReport,
-    /// Parcels sent to other cores, and wakes for them.
+    /// Parcels sent to other shards, and wakes for them.
     pub(crate) mail: (u64, u64),
     pub(crate) visit_waits: u64,
     pub(crate) turn_lengths: Histogram,
@@ -246,7 +246,7 @@ pub(crate) struct LinkReport {
     pub(crate) bytes_in: u64,
 }
 
-impl CoreReport {
+impl ShardReport {
     pub(super) fn of(connections: &Connections) -> Self {
         let Connections {
             shell, api, links, ..
@@ -324,24 +324,24 @@ impl CoreReport {
     }
 }
 
-/// The way out, while slots of these cores are in doubt.
-pub(crate) fn doubt_advice(cores: &[CoreReport]) -> Option<String> {
-    let doubt = total_doubt(cores.iter().map(|core| &core.doubt));
-    let exclusion = cores.first()?.exclusion.as_deref();
-    let may_be_lost = !cores.first()?.misses_running_host;
+/// The way out, while slots of these shards are in doubt.
+pub(crate) fn doubt_advice(shards: &[ShardReport]) -> Option<String> {
+    let doubt = total_doubt(shards.iter().map(|shard| &shard.doubt));
+    let exclusion = shards.first()?.exclusion.as_deref();
+    let may_be_lost = !shards.first()?.misses_running_host;
     (doubt.in_doubt > 0)
         .then(|| advise_on_doubt(doubt.in_doubt, &doubt.awaited, exclusion, may_be_lost))
 }
 
-pub(crate) fn total_doubt<'a>(cores: impl IntoIterator<Item = &'a DoubtReport>) -> DoubtReport {
+pub(crate) fn total_doubt<'a>(shards: impl IntoIterator<Item = &'a DoubtReport>) -> DoubtReport {
     let mut total = DoubtReport::default();
-    for core in cores {
-        total.in_doubt += core.in_doubt;
-        total.awaited.extend(core.awaited.iter().cloned());
-        total.without_room += core.without_room;
-        total.presumed += core.presumed;
-        total.given_up += core.given_up;
-        total.possibly_lost += core.possibly_lost;
+    for shard in shards {
+        total.in_doubt += shard.in_doubt;
+        total.awaited.extend(shard.awaited.iter().cloned());
+        total.without_room += shard.without_room;
+        total.presumed += shard.presumed;
+        total.given_up += shard.given_up;
+        total.possibly_lost += shard.possibly_lost;
     }
     total
 }
@@ -482,7 +482,7 @@ async fn drain(connections: Rc<Connections>, what: Drain, reply: oneshot::Sender
     let _ = reply.send(());
 }
 
-/// Waits until the core has finished something.
+/// Waits until the shard has finished something.
 async fn until(shell: Rc<Shell>, is_done: fn(&Core) -> bool, reply: oneshot::Sender<()>) {
     while !shell.look(is_done) && !reply.is_closed() {
         let _ = race(shell.disk_moved.notified(), time::sleep(DRAIN_PAUSE)).await;

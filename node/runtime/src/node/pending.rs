@@ -1,4 +1,4 @@
-//! Requests of the admin server that wait for an answer of this core.
+//! Requests of the admin server that wait for an answer of this shard.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;

@@ -33,10 +33,10 @@ pub(crate) enum ReloadError {
     /// The log's file cannot be opened.
     #[error(transparent)]
     Log(#[from] ServeError),
-    /// The cores do not take calls yet.
+    /// The shards do not take calls yet.
     #[error("the node is still starting: reload it when it is ready")]
     Starting,
-    /// A core is stuck.
+    /// A shard is stuck.
     #[error(transparent)]
     NoAnswer(#[from] NoAnswer),
 }

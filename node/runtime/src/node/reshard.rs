@@ -1,4 +1,4 @@
-//! Rewrites a log of format 1, or with another key or number of shards, before any core reads it.
+//! Rewrites a log of format 1, or with another key or number of shards, before any shard reads it.
 //! The work blocks, so a separate thread does it and holds the folder's lock meanwhile. If the start is
 //! given up, the folder stays locked until that thread notices it, at its next disk operation.
 

@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use super::{NoAnswer, Node};
 use crate::disk::blocking;
 
-/// Gives core 0 the hosts in the data folder.
+/// Gives shard 0 the hosts in the data folder.
 pub(super) async fn restore(node: &Node) -> Result<(), NoAnswer> {
     let config = &node.current().config;
     let stored = config.data_dir.as_deref().and_then(|dir| {

@@ -11,7 +11,7 @@ use crate::io::clock;
 
 pub(super) async fn watch(node: &Node) -> Infallible {
     let reach_timeout = node.current().config.reach_timeout;
-    let mut watch = StandstillWatch::new(node.cores.len(), reach_timeout, clock::monotonic());
+    let mut watch = StandstillWatch::new(node.shards.len(), reach_timeout, clock::monotonic());
     loop {
         sleep(watch.interval()).await;
         watch.handle_pulses(node.pulses.read(), clock::monotonic());

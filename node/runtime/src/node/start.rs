@@ -1,5 +1,5 @@
 //! The second half of a node's start, when its threads run. The log is rewritten if the number of
-//! shards has changed, then the cores read their logs. When all of them have, the ports open and
+//! shards has changed, then the shards read their logs. When all of them have, the ports open and
 //! the node joins the ring. The log, `/readyz` and the service manager get the progress.
 
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use sd_notify::NotifyState;
 use storage::wal::recovery::RecoveryReport;
 use tokio::time::{MissedTickBehavior, interval_at};
 
-use super::control::{Call, CoreReport};
+use super::control::{Call, ShardReport};
 use super::worker::{Go, Recovered};
 use super::{Node, Phase, reshard};
 use crate::error::ServeError;
@@ -82,8 +82,8 @@ impl Startup {
                 let path = data.path().display();
                 tracing::info!(%path, "the data folder is new: it has no records");
             } else {
-                let cores = node.reports().await.unwrap_or_default();
-                tell_end(&cores, &reports, recovery);
+                let shards = node.reports().await.unwrap_or_default();
+                tell_end(&shards, &reports, recovery);
             }
             let removed = data.remove_others();
             removed.map_err(|error| ServeError::data(&node.current().config, error))?;
@@ -91,9 +91,9 @@ impl Startup {
         super::roster::restore(node)
             .await
             .map_err(|_| ServeError::WorkerLost)?;
-        // Core 0 comes last, because it joins the ring: by then every core has to serve.
-        for core in (0..node.cores.len()).rev() {
-            let opened = node.ask(core, Call::Open).await;
+        // Shard 0 comes last, because it joins the ring: by then every shard has to serve.
+        for shard in (0..node.shards.len()).rev() {
+            let opened = node.ask(shard, Call::Open).await;
             let opened = opened.map_err(|_| ServeError::WorkerLost)?;
             opened.map_err(|(key, error)| ServeError::bind(&node.current().config, key, error))?;
         }
@@ -101,7 +101,7 @@ impl Startup {
         Ok(())
     }
 
-    /// Waits until every core has read its log, and reports the progress.
+    /// Waits until every shard has read its log, and reports the progress.
     async fn recover(
         &self,
         node: &Node,
@@ -110,7 +110,7 @@ impl Startup {
         let mut reports = Vec::new();
         let mut ticks = interval_at((since + TELL_INTERVAL).into(), TELL_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        while reports.len() < node.cores.len() {
+        while reports.len() < node.shards.len() {
             tokio::select! {
                 biased;
                 recovered = self.recovered.recv_async() => {
@@ -126,8 +126,8 @@ impl Startup {
                     reports.push(report);
                 }
                 _ = ticks.tick() => {
-                    if let Ok(cores) = node.reports().await {
-                        tracing::info!("{}", Progress::of(&cores, since.elapsed()));
+                    if let Ok(shards) = node.reports().await {
+                        tracing::info!("{}", Progress::of(&shards, since.elapsed()));
                     }
                     // Without systemd this does nothing.
                     let more = NotifyState::ExtendTimeoutUsec(TIMEOUT_EXTENSION_US);
@@ -149,25 +149,25 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// The progress of these cores; `elapsed` is the time since they began.
-    pub(crate) fn of(cores: &[CoreReport], elapsed: Duration) -> Self {
-        let percent = |core: &CoreReport| {
-            (core.recovery.bytes_read * 100)
-                .checked_div(core.recovery.bytes_total)
+    /// The progress of these shards; `elapsed` is the time since they began.
+    pub(crate) fn of(shards: &[ShardReport], elapsed: Duration) -> Self {
+        let percent = |shard: &ShardReport| {
+            (shard.recovery.bytes_read * 100)
+                .checked_div(shard.recovery.bytes_total)
                 .unwrap_or(100)
                 .min(100)
         };
-        let (shard, percent) = cores
+        let (shard, percent) = shards
             .iter()
             .map(percent)
             .enumerate()
             .min_by_key(|(_, percent)| *percent)
             .unwrap_or_default();
-        let bytes: u64 = cores.iter().map(|core| core.recovery.bytes_read).sum();
+        let bytes: u64 = shards.iter().map(|shard| shard.recovery.bytes_read).sum();
         Self {
             shard,
             percent,
-            records: cores.iter().map(|core| core.recovery.records).sum(),
+            records: shards.iter().map(|shard| shard.recovery.records).sum(),
             mb_per_s: mb_per_s(bytes, elapsed),
         }
     }
@@ -188,12 +188,12 @@ impl fmt::Display for Progress {
     }
 }
 
-fn tell_end(cores: &[CoreReport], reports: &[RecoveryReport], elapsed: Duration) {
+fn tell_end(shards: &[ShardReport], reports: &[RecoveryReport], elapsed: Duration) {
     let sum = |field: fn(&RecoveryReport) -> u64| reports.iter().map(field).sum::<u64>();
     let bytes = sum(|report| report.bytes_read);
     let seconds = elapsed.as_secs_f64();
     tracing::info!(
-        records = cores.iter().map(|core| core.memory.records).sum::<u64>(),
+        records = shards.iter().map(|shard| shard.memory.records).sum::<u64>(),
         entries = sum(|report| report.records),
         bytes,
         mb_per_s = mb_per_s(bytes, elapsed),
@@ -220,27 +220,27 @@ pub(super) const TIMEOUT_EXTENSION_US: u32 = 10_000_000;
 mod tests {
     use super::*;
 
-    fn core(bytes_read: u64, bytes_total: u64, records: u64) -> CoreReport {
+    fn shard(bytes_read: u64, bytes_total: u64, records: u64) -> ShardReport {
         let recovery = RecoveryReport {
             bytes_read,
             bytes_total,
             records,
             ..RecoveryReport::default()
         };
-        CoreReport {
+        ShardReport {
             recovery,
-            ..CoreReport::default()
+            ..ShardReport::default()
         }
     }
 
     #[test]
     fn the_slowest_shard_stands_for_all() {
-        let cores = [
-            core(90, 100, 7),
-            core(45_000_000, 100_000_000, 5),
-            core(0, 0, 0),
+        let shards = [
+            shard(90, 100, 7),
+            shard(45_000_000, 100_000_000, 5),
+            shard(0, 0, 0),
         ];
-        let progress = Progress::of(&cores, Duration::from_millis(100));
+        let progress = Progress::of(&shards, Duration::from_millis(100));
         assert_eq!(
             progress.to_string(),
             "recovering: shard 1 at 45 %, 12 records, 450 MB/s"

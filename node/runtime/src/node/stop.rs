@@ -176,7 +176,7 @@ fn announce(node: &Node) {
         version = env!("CARGO_PKG_VERSION"),
         name = %config.advertise,
         ring = config.ring,
-        cores = config.shards,
+        shards = config.shards,
         api = %config.open_api_address().map_or("closed".to_owned(), |it| it.to_string()),
         resp = %config.resp_address,
         cluster = %config.cluster_address,
@@ -206,9 +206,9 @@ async fn stop(node: &Node, workers: Vec<JoinHandle<()>>, end: End) {
             never = standstill::watch(node) => match never {},
         }
     }
-    for core in &node.cores {
+    for calls in &node.shards {
         // The queue of a shard that stands still fills up.
-        let _ = timeout(FINISH_DEADLINE, core.send_async(Call::Finish)).await;
+        let _ = timeout(FINISH_DEADLINE, calls.send_async(Call::Finish)).await;
     }
     let by = Instant::now() + FINISH_DEADLINE * 3;
     while workers.iter().any(|worker| !worker.is_finished()) && Instant::now() < by {
@@ -294,17 +294,17 @@ async fn warn_while_waiting() {
     }
 }
 
-/// Waits until every core has finished the requests that `what` names.
+/// Waits until every shard has finished the requests that `what` names.
 async fn drain(node: &Node, what: Drain) {
     all(node, |reply| Call::Drain(what, reply)).await;
 }
 
-/// Sends a call to all cores at once and waits for all answers.
+/// Sends a call to all shards at once and waits for all answers.
 async fn all(node: &Node, call: impl Fn(oneshot::Sender<()>) -> Call) {
     let call = &call;
-    let answers = node.cores.iter().map(|core| async move {
+    let answers = node.shards.iter().map(|calls| async move {
         let (sender, receiver) = oneshot::channel();
-        if core.send_async(call(sender)).await.is_ok() {
+        if calls.send_async(call(sender)).await.is_ok() {
             let _ = receiver.await;
         }
     });

@@ -1,5 +1,5 @@
 //! Watches the shards of a running node for failed logs, late disks, full memory, dropped tombstones,
-//! probations and slots in doubt, and tells core 0 the state of all shards together.
+//! probations and slots in doubt, and tells shard 0 the state of all shards together.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use proto::message::report::Vitals;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::control::{CoreReport, Health, PROBATION_ADVICE, SECONDING_ADVICE, total_doubt};
+use super::control::{Health, PROBATION_ADVICE, SECONDING_ADVICE, ShardReport, total_doubt};
 use super::disk_log::DiskLog;
 use super::doubt_log::DoubtLog;
 use super::memory_log::MemoryLog;
@@ -40,7 +40,7 @@ async fn look(node: &Node, looks: &watch::Sender<Shards>) -> ServeError {
     loop {
         let renewed = node.renewed.notified();
         let mut shards = Vec::new();
-        for shard in 0..node.cores.len() {
+        for shard in 0..node.shards.len() {
             let Ok(health) = node.run(shard, |it| it.shell.look(Health::of)).await else {
                 continue;
             };
@@ -50,7 +50,7 @@ async fn look(node: &Node, looks: &watch::Sender<Shards>) -> ServeError {
             }
             shards.push(health);
         }
-        if shards.len() == node.cores.len() {
+        if shards.len() == node.shards.len() {
             looks.send_replace(Shards::of(&shards));
             if let Some(dir) = distrusted.take_if(|_| shards.iter().all(|it| it.has_distrusted))
                 && let Err(error) = blocking::run(move || distrust::remove(&dir)).await
@@ -128,8 +128,8 @@ async fn sum_up(
     Ok(())
 }
 
-pub(super) fn is_in_sync(core: &CoreReport) -> bool {
-    core.is_member && core.copies.incomplete() + core.copies.unserved == 0
+pub(super) fn is_in_sync(shard: &ShardReport) -> bool {
+    shard.is_member && shard.copies.incomplete() + shard.copies.unserved == 0
 }
 
 fn vitals(Current { config, identity }: &Current, is_full: bool) -> Vitals {

@@ -1,4 +1,4 @@
-//! One worker thread: its event loop, its core and its shell, from the start to the end of the last
+//! One worker thread: its event loop, its shard and its shell, from the start to the end of the last
 //! task.
 
 use std::future::Future;
@@ -97,9 +97,9 @@ impl Worker {
         go: &flume::Receiver<Go>,
     ) {
         if let Some(cpu) = self.cpu.filter(|_| self.choice.driver.is_uring()) {
-            let (core, is_pinned) = (self.core.core, core_affinity::set_for_current(cpu));
+            let (shard, is_pinned) = (self.core.shard, core_affinity::set_for_current(cpu));
             if !is_pinned {
-                tracing::warn!(core, cpu = cpu.id, "cannot pin the worker to its CPU");
+                tracing::warn!(shard, cpu = cpu.id, "cannot pin the worker to its CPU");
             }
         }
         let (mut runtime, choice) = match driver::build(&self.choice, self.current.config.io_driver)
@@ -121,7 +121,7 @@ impl Worker {
     /// Reads the log, then serves until told to finish. Returns whether every task has ended by
     /// then.
     async fn live(self, go: Go, driver: Driver) -> bool {
-        let (number, is_uring) = (self.core.core, driver.is_uring());
+        let (number, is_uring) = (self.core.shard, driver.is_uring());
         let access = access(self.current.config.fsync);
         let config = &self.current.config;
         let disk_room = go.folder.as_deref().and_then(|it| DiskRoom::of(it, config));
@@ -210,7 +210,7 @@ impl Listeners {
     }
 }
 
-/// The settings of a core that has stored nothing yet.
+/// The settings of a shard that has stored nothing yet.
 pub fn builder(core: CoreConfig, config: &Config) -> Builder {
     Builder {
         kademlia: (config.routing == Routing::Kademlia).then_some(config.kademlia),
@@ -234,7 +234,7 @@ pub fn builder(core: CoreConfig, config: &Config) -> Builder {
     }
 }
 
-/// The free room of the disk at the start, if it matters to the core.
+/// The free room of the disk at the start, if it matters to the shard.
 #[derive(Clone, Copy)]
 enum DiskRoom {
     /// It is far more than the logs of small stores can take.
@@ -288,7 +288,7 @@ fn open_disk(
     Ok((disk, files))
 }
 
-/// Lets the core read its log, and reports the result.
+/// Lets the shard read its log, and reports the result.
 async fn recover(
     shell: Rc<Shell>,
     files: Vec<FoundFile>,
@@ -327,7 +327,7 @@ async fn await_disk<T>(shell: &Shell, look: impl Fn(&Core) -> Option<T>) -> Opti
     }
 }
 
-/// The result of reading the log; `None` while the core still reads.
+/// The result of reading the log; `None` while the shard still reads.
 fn outcome(core: &Core) -> Option<Result<RecoveryReport, RecoveryError>> {
     let shard = core.shard();
     match shard.phase() {
@@ -339,7 +339,7 @@ fn outcome(core: &Core) -> Option<Result<RecoveryReport, RecoveryError>> {
 
 async fn accept(acceptor: Rc<impl Acceptor>, listener: TcpListener, what: &'static str) {
     if let Err(error) = listen::accept(&acceptor, listener).await {
-        tracing::error!(%error, "this core accepts no more {what}");
+        tracing::error!(%error, "this shard accepts no more {what}");
     }
 }
 
@@ -348,7 +348,7 @@ async fn finish(connections: &Connections) -> bool {
     let Connections {
         shell, api, links, ..
     } = connections;
-    let core = shell.number;
+    let shard = shell.number;
     shell.unwatch_shards();
     shell.allow_visits(false);
     api.closing.open();
@@ -366,10 +366,10 @@ async fn finish(connections: &Connections) -> bool {
     time::sleep(LAST_TURN).await;
     if !have_sessions_ended {
         let tasks = shell.sessions.live();
-        tracing::warn!(core, tasks, "connections did not end in time");
+        tracing::warn!(shard, tasks, "connections did not end in time");
     }
     if !have_jobs_ended {
-        tracing::warn!(core, "the disk did not answer in time");
+        tracing::warn!(shard, "the disk did not answer in time");
     }
     have_sessions_ended && have_jobs_ended && have_loops_ended
 }

@@ -20,7 +20,7 @@ use crate::admission::share::Part;
 use crate::io::notify::{First, Notify, race};
 use crate::limits::BACKLOG_PAUSE;
 
-/// The requests of a core's clients whose long answers are on their way.
+/// The requests of a shard's clients whose long answers are on their way.
 #[derive(Default)]
 pub(crate) struct LongAnswers {
     granted: RefCell<Vec<(Asker, Rc<Notify>)>>,
@@ -82,7 +82,7 @@ impl LongAnswers {
         }
     }
 
-    /// Looks for the awaited answers in an output of the core.
+    /// Looks for the awaited answers in an output of the shard.
     pub(crate) fn note_output(&self, output: &Effect) {
         match output {
             _ if self.granted.borrow().is_empty() => {}

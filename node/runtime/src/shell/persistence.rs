@@ -1,4 +1,4 @@
-//! Carries out the effects of a core on its data folder, and passes their results back.
+//! Carries out the effects of a shard on its data folder, and passes their results back.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -16,10 +16,10 @@ use crate::disk::{ChoreResult, Disk, DiskNews, Submitted};
 use crate::io::notify::{First, race};
 
 impl Shell {
-    /// Passes the results of the disk thread to the core until the worker ends.
+    /// Passes the results of the disk thread to the shard until the worker ends.
     ///
     /// The reads of a recovery all come this way, one for each pass of the event loop, which submits the next
-    /// read. If the core took all results in one pass, it and the disk would wait for each other in turn.
+    /// read. If the shard took all results in one pass, it and the disk would wait for each other in turn.
     pub(crate) async fn run_disk(self: Rc<Self>) {
         let Some(disk) = &self.disk else { return };
         let mut waker = Some(LoopWaker::new());
@@ -39,7 +39,7 @@ impl Shell {
         }
     }
 
-    /// No message may leave before a new format is durable, so that blocks the core for two syncs. It
+    /// No message may leave before a new format is durable, so that blocks the shard for two syncs. It
     /// happens when a host first joins, and at an upgrade. Making a format final changes no message.
     #[cold]
     pub(super) fn store_level(&self, level: FormatLevel) {
@@ -76,7 +76,7 @@ impl Shell {
         }
     }
 
-    /// Saves the records that the core drops after a long absence or from a diverged copy.
+    /// Saves the records that the shard drops after a long absence or from a diverged copy.
     fn save_set_aside(&self, disk: &Disk) {
         let records = self.core.borrow_mut().poll_set_aside();
         let (Some(records), Some(dir)) = (records, &self.data_dir) else {
@@ -85,7 +85,7 @@ impl Shell {
         let (path, key) = (set_aside::path(dir, self.number), self.key);
         // A shard may have borrowed nearly all memory of the host.
         let part = self.look(|core| core.shard().memory().memory_max);
-        let host_max = part.saturating_mul(self.admission.buffers.cores as u64);
+        let host_max = part.saturating_mul(self.admission.buffers.shards as u64);
         let bytes_max = set_aside::bytes_max(part).max(host_max);
         let mirrors = self.look(Core::protocol).mirrors();
         disk.submit_chore(move || {
@@ -99,7 +99,7 @@ impl Shell {
         self.save_set_aside(disk);
         let is_read = matches!(job.op, DiskOp::Read { .. });
         let has_partners = self.look(|core| core.replica().has_partners());
-        // A core that blocks on a hanging disk could not hand its slots to other hosts.
+        // A shard that blocks on a hanging disk could not hand its slots to other hosts.
         let job = match disk.submit(job, !has_partners) {
             Submitted::Done(done) => return self.take_done(done),
             Submitted::Ring(job) => job,
@@ -131,7 +131,7 @@ impl Shell {
     }
 
     const fn log_disk(&self) -> &Disk {
-        self.disk.as_ref().expect("a core with a log has a disk")
+        self.disk.as_ref().expect("a shard with a log has a disk")
     }
 
     fn take_done(&self, done: DiskDone) {

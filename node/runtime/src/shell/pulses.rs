@@ -64,7 +64,7 @@ impl Shell {
             // The pulse goes on during the wait, or the shards would wait for each other for ever.
             self.advance_pulse();
             watch.handle_pulses(self.pulses.read(), self.read_clock());
-            if !self.look(|core| watch.must_wait(core)) {
+            if !self.look(|shard| watch.must_wait(shard)) {
                 break;
             }
             self.pulse().is_waiting.store(true, Relaxed);

@@ -8,7 +8,7 @@ use super::Shell;
 use crate::io::notify::{First, race};
 use crate::io::timer::Timer;
 
-/// Watches the memory of a core until the worker ends.
+/// Watches the memory of a shard until the worker ends.
 pub(crate) async fn run(shell: Rc<Shell>) {
     let (mut timer, mut most, mut most_stored) = (Timer::new(), 0, 0);
     loop {
@@ -21,7 +21,7 @@ pub(crate) async fn run(shell: Rc<Shell>) {
         let First::Left(()) = race(pause, shell.ending.opened()).await else {
             return;
         };
-        // Other cores take and free memory without waking this one.
+        // Other shards take and free memory without waking this one.
         shell.admission.buffers.balance();
         if !shell.admission.buffers.is_plentiful() || !shell.admission.ready.clients().is_empty() {
             // The end of a turn calls the clients that wait, and closes stalled connections.
@@ -31,7 +31,7 @@ pub(crate) async fn run(shell: Rc<Shell>) {
         most = most.max(held);
         let stored = shell.look(|core| core.shard().store().bytes_used()) as usize;
         most_stored = most_stored.max(stored);
-        // Return memory only if the core needs much less than before: memory that is soon needed
+        // Return memory only if the shard needs much less than before: memory that is soon needed
         // again is cheaper to keep.
         if most - held >= held.max(BYTES_MIN) || most_stored - stored >= BYTES_MIN.max(stored / 8) {
             shell.timed("returning memory to the system", collect);

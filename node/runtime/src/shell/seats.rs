@@ -1,7 +1,7 @@
-//! Leaves a shard's core at its *seat* between turns, where other shards may visit it for their reads.
+//! Leaves a shard's shard at its *seat* between turns, where other shards may visit it for their reads.
 //! `engine::core::visits` decides what a visit may do.
 //!
-//! A shard takes its core out of the mutex instead of holding the lock. So nested borrows cannot deadlock,
+//! A shard takes its shard out of the mutex instead of holding the lock. So nested borrows cannot deadlock,
 //! and a visitor never waits.
 
 use std::cell::{Cell, Ref, RefCell, RefMut};
@@ -19,15 +19,15 @@ pub(crate) struct Seats<C = Core>(Arc<[Seat<C>]>);
 struct Seat<C> {
     /// The shard clears this before it locks. The mutex is not fair, so visitors could keep it waiting otherwise.
     is_open: AtomicBool,
-    /// The core, with its shard's last reading of the wall clock.
+    /// The shard, with its shard's last reading of the wall clock.
     lent: Mutex<Option<(Box<C>, Now)>>,
 }
 
-/// A shard's access to its own core. Each borrow takes the core back from its seat first.
+/// A shard's access to its own shard. Each borrow takes the engine back from its seat first.
 pub(super) struct OwnCore<C = Core> {
     held: RefCell<Option<Box<C>>>,
     is_lent: Cell<bool>,
-    /// Whether the node serves. No core is visited while it reads its log, or while its worker ends.
+    /// Whether the node serves. No shard is visited while it reads its log, or while its worker ends.
     allows_visits: Cell<bool>,
     /// The number of times that the shard has waited for a visitor.
     waits: Cell<u64>,
@@ -53,9 +53,9 @@ impl<C> Clone for Seats<C> {
 }
 
 impl<C> OwnCore<C> {
-    pub(super) fn new(core: C, seats: Seats<C>, number: u8) -> Self {
+    pub(super) fn new(shard: C, seats: Seats<C>, number: u8) -> Self {
         Self {
-            held: RefCell::new(Some(Box::new(core))),
+            held: RefCell::new(Some(Box::new(shard))),
             is_lent: Cell::new(false),
             allows_visits: Cell::new(false),
             waits: Cell::new(0),
@@ -78,7 +78,7 @@ impl<C> OwnCore<C> {
     #[inline]
     pub(super) fn borrow_mut(&self) -> RefMut<'_, C> {
         self.try_borrow_mut()
-            .expect("the core is not borrowed twice")
+            .expect("the engine is not borrowed twice")
     }
 
     #[inline]
@@ -88,7 +88,7 @@ impl<C> OwnCore<C> {
         Some(RefMut::map(held, |it| it.as_deref_mut().expect(HELD)))
     }
 
-    /// Leaves the drained core to visitors.
+    /// Leaves the drained shard to visitors.
     pub(super) fn lend(&self, reading: Now) {
         if self.allows_visits.get() && !self.is_lent.replace(true) {
             *self.lock() = Some((self.held.take().expect(HELD), reading));
@@ -107,11 +107,11 @@ impl<C> OwnCore<C> {
     #[inline(never)]
     fn fetch(&self) {
         self.seats.0[self.number].is_open.store(false, Relaxed);
-        let (core, _) = self
+        let (shard, _) = self
             .lock()
             .take()
-            .expect("visitors leave the core at its seat");
-        self.held.replace(Some(core));
+            .expect("visitors leave the engine at its seat");
+        self.held.replace(Some(shard));
         self.is_lent.set(false);
     }
 
@@ -121,16 +121,16 @@ impl<C> OwnCore<C> {
         seat.is_some_and(|it| it.is_open.load(Relaxed))
     }
 
-    /// Calls `visit` with the own core, that of another shard and its reading, if that core is free now.
+    /// Calls `visit` with the own shard, that of another shard and its reading, if that shard is free now.
     /// `visit` must not block, because the other shard may be waiting.
     pub(super) fn visit(&self, shard: u8, visit: impl FnOnce(&mut C, &mut C, Now)) {
-        // Taking the own core back may wait, so it comes before the other lock.
+        // Taking the own shard back may wait, so it comes before the other lock.
         let mut own = self.borrow_mut();
         if self.may_visit(shard)
             && let Ok(mut lent) = self.seats.0[usize::from(shard)].lent.try_lock()
-            && let Some((core, reading)) = &mut *lent
+            && let Some((shard, reading)) = &mut *lent
         {
-            visit(&mut own, core, *reading);
+            visit(&mut own, shard, *reading);
         }
     }
 
@@ -147,7 +147,7 @@ impl<C> OwnCore<C> {
     }
 }
 
-const HELD: &str = "a core that is not lent is held";
+const HELD: &str = "a shard that is not lent is held";
 
 #[cfg(test)]
 mod tests {
@@ -155,20 +155,20 @@ mod tests {
 
     use super::*;
 
-    /// Each core is the number of its visits.
+    /// Each shard is the number of its visits.
     fn shards(seats: u8) -> [OwnCore<u32>; 3] {
         let seats = Seats::new(seats);
         [0, 1, 2].map(|number| OwnCore::new(0, seats.clone(), number))
     }
 
     #[test]
-    fn a_core_is_visited_only_between_the_turns_of_a_node_that_serves() {
+    fn a_shard_is_visited_only_between_the_turns_of_a_node_that_serves() {
         for (seats, visits) in [(3, 1), (0, 0)] {
             let [owner, visitor, _] = shards(seats);
-            let visit = || visitor.visit(0, |_, core, _| *core += 1);
+            let visit = || visitor.visit(0, |_, shard, _| *shard += 1);
             owner.lend(Now::default());
             visit();
-            assert_eq!(*owner.borrow(), 0, "the core reads its log");
+            assert_eq!(*owner.borrow(), 0, "the engine reads its log");
             owner.allow_visits(true);
             owner.lend(Now::default());
             visit();
@@ -190,7 +190,7 @@ mod tests {
             let before = *owner.borrow();
             owner.lend(Now::default());
             let mut turn = None;
-            visitor.visit(0, |_, core, _| {
+            visitor.visit(0, |_, shard, _| {
                 other.visit(0, |_, _, _| panic!("two visits at once"));
                 turn = Some(thread::spawn(move || {
                     assert_eq!(*owner.borrow(), before + 1);
@@ -199,9 +199,9 @@ mod tests {
                 while other.may_visit(0) {
                     thread::yield_now();
                 }
-                *core += 1;
+                *shard += 1;
             });
-            owner = turn.expect("the core was free").join().unwrap();
+            owner = turn.expect("the engine was free").join().unwrap();
         }
     }
 }

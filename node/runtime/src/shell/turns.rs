@@ -1,4 +1,4 @@
-//! Measures the turns of a core, and names the cause of a long one.
+//! Measures the turns of a shard, and names the cause of a long one.
 
 use std::time::Duration;
 

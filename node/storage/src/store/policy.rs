@@ -42,10 +42,10 @@ impl Eviction {
         (self as u64) << features::EVICTION_SHIFT
     }
 
-    /// The name of the policy.
+    /// The name of the policy of a node with these features.
     #[must_use]
-    pub const fn word(self) -> &'static str {
-        Self::WORDS[self as usize]
+    pub const fn word_of(features: u64) -> &'static str {
+        Self::WORDS[(features >> features::EVICTION_SHIFT) as usize % Self::WORDS.len()]
     }
 
     pub const fn may_evict(self, expiry_ms: u64) -> bool {

@@ -77,7 +77,7 @@ fn without_hedges_the_lookup_waits_for_the_timeout() {
 }
 
 #[test]
-fn a_late_core_gives_its_hops_more_time() {
+fn a_late_shard_gives_its_hops_more_time() {
     for mode in [LookupMode::Recursive, LookupMode::Iterative] {
         let (mut router, peers) = router(false);
         router.set_lateness(Duration::from_millis(300));

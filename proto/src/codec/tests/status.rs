@@ -23,7 +23,7 @@ pub(super) fn samples() -> Vec<Message<'static>> {
         Message::GetDoubt,
         Message::AcceptLoss,
         Message::Doubt(Doubt {
-            cores: 2,
+            shards: 2,
             clock: ClockState::Right,
             slots: 5,
             without_room: 6,
@@ -78,8 +78,8 @@ pub(super) fn samples() -> Vec<Message<'static>> {
             Message::RoundAnswer(RoundAnswer {
                 round: 1,
                 tie: 2,
-                core: 3,
-                cores: 4,
+                shard: 3,
+                shards: 4,
                 epoch: Some(0),
                 slots,
                 has_promised: true,

@@ -261,15 +261,15 @@ fn an_identity_ends_with_the_first_certificate_that_it_needs() {
 }
 
 #[test]
-fn only_the_dialler_names_its_core() {
+fn only_the_dialler_names_its_shard() {
     let node = config(&Authority::new(), A, Role::Node);
-    let core = |link: &Link| features::dialling_core(link.peer_hello().unwrap().features);
+    let shard = |link: &Link| features::dialling_shard(link.peer_hello().unwrap().features);
     for number in [0, 1, 254] {
         let mut pair = Pair::new(&node, &node, A);
-        pair.dialler = pair.dialler.with_core(number);
+        pair.dialler = pair.dialler.with_shard(number);
         let pair = pair.ready(5000);
         assert_eq!(
-            (core(&pair.acceptor), core(&pair.dialler)),
+            (shard(&pair.acceptor), shard(&pair.dialler)),
             (Some(number), None)
         );
     }

@@ -76,7 +76,7 @@ fn a_reply_in_parts_waits_for_its_client_and_is_no_refusal() {
     let mut client = Client::dial(node.resp);
     for shard in 0..2 {
         let mut names = (0..).map(|it: u32| it.to_string());
-        let key = names.find(|it| Key::from_name(it).slot().core(2) == shard);
+        let key = names.find(|it| Key::from_name(it).slot().shard(2) == shard);
         let (keys, mut mget) = (vec![key.unwrap(); COUNT], Pipeline::default());
         assert!(client.ask(&[&["SET", &keys[0], &value]]).is_ok());
         let before = node.metric("chordite_store_gets_total");

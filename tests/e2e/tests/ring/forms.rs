@@ -57,7 +57,7 @@ fn a_ring_on_epoll_works() {
 }
 
 #[test]
-fn a_ring_of_nodes_with_two_cores_works() {
+fn a_ring_of_nodes_with_two_shards_works() {
     let ring = RingBuilder::without_init(3).set(&["shards=2"]).dev();
     ring.wait_ideal(&ring.all(), secs(20));
     every_node_answers_for_every_key(&ring);

@@ -21,7 +21,7 @@ fn among_hosts_with_equal_shards_no_append_is_mailed() {
     for (owner, shard) in (0..3).flat_map(|owner| (0..3).map(move |shard| (owner, shard))) {
         let parcels = || [1, 2].map(|step| parcels(&hosts, (owner + step) % 3));
         let mut client = Client::dial(hosts.resp(owner));
-        let mut keys = keys().filter(|it| Key::from_name(it).slot().core(3) == shard);
+        let mut keys = keys().filter(|it| Key::from_name(it).slot().shard(3) == shard);
         let is_owned =
             |it: &String| circle.owner(&[0, 1, 2], Key::from_name(it).as_bytes()) == owner;
         let key = keys.find(is_owned).expect("each shard owns keys");
@@ -69,7 +69,7 @@ fn a_link_whose_home_is_full_stays_on_another_shard() {
     let mut own = Own::new(pems, "homes", &name, Role::Node);
     let of_shard_0 = (0..64)
         .map(|bit| 1 << bit)
-        .find(|it| features::dialling_core(*it) == Some(0));
+        .find(|it| features::dialling_shard(*it) == Some(0));
     own.hello.features |= features::of_node(2) & !features::FOUNDING_ID | of_shard_0.unwrap();
     let address = node.plan.name().as_str().parse().unwrap();
     let mut links = Vec::new();

@@ -163,7 +163,7 @@ fn messages_with_changed_bytes_survive_a_round_trip() {
 }
 
 #[test]
-fn changed_frames_of_peers_make_no_core_panic() {
+fn changed_frames_of_peers_make_no_shard_panic() {
     let stored = Cell::new(0);
     let target = |data: &[u8]| stored.set(stored.get() + sim::fuzz::peers(data));
     replay("peers", target);

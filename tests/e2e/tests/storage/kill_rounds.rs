@@ -14,32 +14,32 @@ use harness::workdir;
 use harness::writer::{Mix, Writer};
 
 #[test]
-fn nothing_is_lost_when_one_core_on_io_uring_is_killed() {
+fn nothing_is_lost_when_one_shard_on_io_uring_is_killed() {
     let node = kill_rounds("uring1", &[&["shards = 1", super::on_io_uring()]]);
     judge_log(&node);
 }
 
 #[test]
-fn nothing_is_lost_when_two_cores_on_io_uring_are_killed() {
+fn nothing_is_lost_when_two_shards_on_io_uring_are_killed() {
     let node = kill_rounds("uring2", &[&["shards = 2", super::on_io_uring()]]);
     judge_log(&node);
 }
 
 #[test]
-fn nothing_is_lost_when_one_core_on_epoll_is_killed() {
+fn nothing_is_lost_when_one_shard_on_epoll_is_killed() {
     let node = kill_rounds("epoll1", &[&["shards = 1", "io_driver = epoll"]]);
     judge_log(&node);
 }
 
 #[test]
-fn nothing_is_lost_when_two_cores_on_epoll_are_killed() {
+fn nothing_is_lost_when_two_shards_on_epoll_are_killed() {
     let node = kill_rounds("epoll2", &[&["shards = 2", "io_driver = epoll"]]);
     judge_log(&node);
 }
 
-/// Each start with another number of cores distributes the log among them again.
+/// Each start with another number of shards distributes the log among them again.
 #[test]
-fn nothing_is_lost_when_the_number_of_cores_changes_between_kills() {
+fn nothing_is_lost_when_the_number_of_shards_changes_between_kills() {
     let choices: &[&[&str]] = &[
         &["shards = 1", "io_driver = epoll"],
         &["shards = 2", super::on_io_uring()],

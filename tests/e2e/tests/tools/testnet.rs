@@ -1,4 +1,4 @@
-//! The net of cores in memory cannot read a node's configuration, because the engine knows no files.
+//! The net of shards in memory cannot read a node's configuration, because the engine knows no files.
 //! This test keeps its own settings true.
 
 use engine::core::Builder;
@@ -24,19 +24,19 @@ fn the_net_in_memory_has_the_settings_of_a_node() {
         let flags = Vec::from_iter(lines.map(|line| Flag::set(line).unwrap()));
         let node = Config::load(None, [], &flags).unwrap();
         let (net, hello) = (plan.builder((0, 0)), plan.hello(0));
-        let choices = |core: &Builder| {
+        let choices = |builder: &Builder| {
             let routing = (
-                core.kademlia.is_some(),
-                core.has_proximity,
-                core.hosts_wanted,
+                builder.kademlia.is_some(),
+                builder.has_proximity,
+                builder.hosts_wanted,
             );
-            let reads = (core.has_local_reads, core.leases);
+            let reads = (builder.has_local_reads, builder.leases);
             (
                 routing,
                 reads,
-                core.doubt_rules,
-                core.founding_rule,
-                core.eviction,
+                builder.doubt_rules,
+                builder.founding_rule,
+                builder.eviction,
             )
         };
         assert_eq!(

@@ -1,6 +1,6 @@
-//! Production nodes under churn. A host has one or two cores. Lookups of the first core are retried
-//! until they succeed or reach their time limit; lookups of the second core get one attempt. Both
-//! cores route by the same view and meet the same crashes.
+//! Production nodes under churn. A host has one or two shards. Lookups of the first shard are retried
+//! until they succeed or reach their time limit; lookups of the second shard get one attempt. Both
+//! shards route by the same view and meet the same crashes.
 
 use std::time::Duration;
 
@@ -33,8 +33,8 @@ pub(crate) fn run(
 pub(crate) struct Churned {
     pub(crate) net: RingNet,
     setting: Setting,
-    cores: u8,
-    /// The mode of the lookups, and their number in a second on each core.
+    shards: u8,
+    /// The mode of the lookups, and their number in a second on each shard.
     load: (LookupMode, f64),
     dice: Dice,
     ends: Queue<u32>,
@@ -43,7 +43,7 @@ pub(crate) struct Churned {
 
 impl Churned {
     pub(crate) fn new(setting: &Setting, plan: Plan, variant: Variant) -> Self {
-        let cores = plan.retries.len() as u8;
+        let shards = plan.retries.len() as u8;
         let net = RingNet::placed_with(plan, variant, setting.nodes);
         let mut dice = Dice::new(!setting.seed);
         let mut ends = Queue::new();
@@ -53,7 +53,7 @@ impl Churned {
         Self {
             net,
             setting: *setting,
-            cores,
+            shards,
             load: (LookupMode::Recursive, 0.0),
             dice,
             ends,
@@ -61,7 +61,7 @@ impl Churned {
         }
     }
 
-    /// Makes the lookups of the setting, and counts the traffic anew. Returns the figures of each core.
+    /// Makes the lookups of the setting, and counts the traffic anew. Returns the figures of each shard.
     pub(crate) fn measure(
         &mut self,
         mode: LookupMode,
@@ -81,7 +81,7 @@ impl Churned {
             let mut ended = 0;
             while let Some(lookup) = self.net.poll_ended() {
                 ended += 1;
-                count(&mut figures[usize::from(lookup.core)], &lookup);
+                count(&mut figures[usize::from(lookup.shard)], &lookup);
             }
             progress(ended);
         }
@@ -118,10 +118,11 @@ impl Churned {
     fn look(&mut self) {
         let pause = exponential(&mut self.dice) / self.load.1;
         self.next_lookup += Duration::from_secs_f64(pause);
-        for core in 0..self.cores {
+        for shard in 0..self.shards {
             let target = self.net.any_position();
             if let Some(asker) = self.net.any_member() {
-                self.net.look_by(self.load.0, asker, core, target, PATIENCE);
+                self.net
+                    .look_by(self.load.0, asker, shard, target, PATIENCE);
             }
         }
     }

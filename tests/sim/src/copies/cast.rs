@@ -127,7 +127,7 @@ impl Cast {
         world
     }
 
-    /// The tie of the core that has the slot, in the present process of a host.
+    /// The tie of the shard that has the slot, in the present process of a host.
     pub(super) fn tie(&self, world: &World, number: Number) -> u64 {
         (self.plan.hosts - number) as u64 * 256 + u64::from(world.crashes[number])
     }
@@ -179,7 +179,7 @@ impl Cast {
     pub(super) fn hash(&self, world: &World) -> u64 {
         let is_awaited = |asker: Number, other: Number, request: RequestId| {
             let share = world.hosts[asker].machine.share(self.slot);
-            let share = share.filter(|_| request.core() == world.crashes[asker]);
+            let share = share.filter(|_| request.shard() == world.crashes[asker]);
             share.map(|it| it.is_awaited(self.peers[other].name(), request.sequence()))
         };
         let mut awaited = Vec::new();
@@ -542,12 +542,12 @@ impl Cast {
         let outsider_term = (!hard_state.is_member()).then_some(hard_state.term);
         let (request, mut confirmed) = (packet.request, None);
         let asker = ReplyTo {
-            core: 0,
+            shard: 0,
             link: from as u64,
             request,
         };
-        if let Content::Round(core, probe) = &packet.content {
-            let answer = rounds::answer(self, world, (to, *core), probe);
+        if let Content::Round(shard, probe) = &packet.content {
+            let answer = rounds::answer(self, world, (to, *shard), probe);
             return reply(world, to, asker, Content::RoundAnswer(answer));
         }
         self.on(world, to, |machine, log, now| match packet.content {
@@ -737,7 +737,7 @@ fn ask(world: &mut World, (from, to): (Number, Number), exchange: u32, content: 
 
 /// Answers a request, unless its host has crashed since.
 fn reply(world: &mut World, from: Number, to: ReplyTo, content: Content) {
-    if to.request.core() == world.crashes[host_of(to)] {
+    if to.request.shard() == world.crashes[host_of(to)] {
         world.send(from, host_of(to), to.request, content);
     }
 }

@@ -38,7 +38,7 @@ pub struct Ranks {
 /// The way in which the reads of a ring with ranks are confirmed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Reads {
-    /// By rounds. The hosts have different numbers of cores, which only their answers tell.
+    /// By rounds. The hosts have different numbers of shards, which only their answers tell.
     Confirmed,
     /// By rounds and leases. All clocks advance together, at different rates.
     Leased,

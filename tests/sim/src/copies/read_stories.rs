@@ -81,7 +81,7 @@ fn an_answer_comes_late(reads: Reads) -> Outcome {
 
 fn an_answer_is_overtaken() -> Outcome {
     let mut story = Story::reading(Confirmed, &[]);
-    // The first answer only tells the number of cores, so the second one has the set.
+    // The first answer only tells the number of shards, so the second one has the set.
     probe(&mut story, 2)?;
     story.take(&[Deliver(0, 2), Deliver(2, 0)])?;
     probe(&mut story, 2)?;

@@ -1,4 +1,4 @@
-//! The reads of a ring with ranks: their probes, the further cores of the hosts, and the clocks of leases.
+//! The reads of a ring with ranks: their probes, the further shards of the hosts, and the clocks of leases.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -64,23 +64,23 @@ pub(super) fn poll_question(cast: &Cast, machine: &mut Replica) -> Option<(Numbe
     }
     let (to, question) = machine.poll_question()?;
     let content = match question {
-        Question::Round(core, probe) => Content::Round(core, probe),
+        Question::Round(shard, probe) => Content::Round(shard, probe),
         Question::Slots(probes) => Content::Probes(probes),
     };
     Some((cast.number(to), content))
 }
 
-/// The answer of a core. Only one core of a host has the slot, and the others are empty.
+/// The answer of a shard. Only one shard of a host has the slot, and the others are empty.
 pub(super) fn answer(
     cast: &Cast,
     world: &mut World,
-    (number, core): (Number, u8),
+    (number, shard): (Number, u8),
     probe: &RoundProbe,
 ) -> RoundAnswer {
-    let (cores, mut answer) = (CORES[number], None);
-    if core == cast.slot.core(cores) {
+    let (shards, mut answer) = (SHARDS[number], None);
+    if shard == cast.slot.shard(shards) {
         cast.on(world, number, |machine, log, now| {
-            answer = Some(machine.handle_round(probe, (core, cores), log, now));
+            answer = Some(machine.handle_round(probe, (shard, shards), log, now));
         });
     }
     answer.unwrap_or_else(|| {
@@ -91,7 +91,7 @@ pub(super) fn answer(
             .begin_memberships(!cast.tie(world, number), false, &mut other.log, now);
         other
             .machine
-            .handle_round(probe, (core, cores), &mut other.log, now)
+            .handle_round(probe, (shard, shards), &mut other.log, now)
     })
 }
 
@@ -126,6 +126,6 @@ pub(super) fn pass_until(world: &mut World, number: Number, reading: Duration) {
     pass(world, left * 12 / RATES[number]);
 }
 
-/// The number of cores of each host, and the rate of its clock in twelfths.
-const CORES: [u8; 4] = [3, 2, 4, 1];
+/// The number of shards of each host, and the rate of its clock in twelfths.
+const SHARDS: [u8; 4] = [3, 2, 4, 1];
 const RATES: [u32; 4] = [11, 13, 13, 12];

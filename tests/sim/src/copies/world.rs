@@ -100,7 +100,7 @@ pub struct Written {
 pub(super) struct Packet {
     /// Whether the link has broken since it was sent.
     pub(super) is_late: bool,
-    /// The id of the request. Its `core` is the number of crashes of the asking host before it.
+    /// The id of the request. Its `shard` is the number of crashes of the asking host before it.
     pub(super) request: RequestId,
     pub(super) content: Content,
 }
@@ -118,7 +118,7 @@ pub(super) enum Content {
     Response(Response),
     Append(AppendFrame),
     Ack(Ack),
-    /// A probe for the core with this number.
+    /// A probe for the shard with this number.
     Round(u8, RoundProbe),
     RoundAnswer(RoundAnswer),
     Probes(Probes),

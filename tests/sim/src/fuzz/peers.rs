@@ -1,6 +1,6 @@
-//! The fuzz target for the frames of peers: no request and no answer makes a core panic.
+//! The fuzz target for the frames of peers: no request and no answer makes a shard panic.
 //!
-//! Arbitrary bytes would hardly ever name a member or answer an open request. So three real cores
+//! Arbitrary bytes would hardly ever name a member or answer an open request. So three real shards
 //! form a ring, and the input changes the frames on their way.
 
 use std::collections::BTreeSet;
@@ -21,7 +21,7 @@ use super::Input;
 /// Returns the number of writes that were stored.
 ///
 /// # Panics
-/// When a core panics, sends a broken frame, or answers a request twice.
+/// When a shard panics, sends a broken frame, or answers a request twice.
 pub fn peers(data: &[u8]) -> usize {
     Story::of(data).net.take_successes().writes
 }
@@ -193,7 +193,7 @@ fn plan(choice: u8) -> Plan {
     };
     // These times pass within a short input.
     let adjust = |Builder { config, .. }: &mut Builder| {
-        config.shard.tombstone_age_ms = 60_000;
+        config.store.tombstone_age_ms = 60_000;
         config.copies.compare_interval = Duration::from_secs(10);
         config.copies.repair_delay = Duration::from_secs(2);
         config.request_deadline = Duration::from_secs(2);

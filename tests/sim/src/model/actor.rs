@@ -163,7 +163,7 @@ impl Actor {
 
     fn request(&mut self, cast: &Cast, from: Rank, message: &Message<'_>) {
         let reply = ReplyTo {
-            core: 0,
+            shard: 0,
             link: 0,
             request: RequestId(0),
         };

@@ -14,7 +14,7 @@ use super::run::Run;
 /// The state that one check keeps for the next one.
 #[derive(Debug, Default)]
 pub(super) struct Seen {
-    /// Cores whose log was full, as bits.
+    /// Shards whose log was full, as bits.
     full: u128,
     /// The ring has had more than one member.
     had_company: bool,
@@ -30,8 +30,8 @@ impl Run {
     pub(super) fn look(&mut self) -> Result<(), String> {
         self.clients.check_deadlines(&self.world)?;
         for node in 0..self.nodes.len() {
-            for core in 0..self.swarm.setup.cores {
-                self.look_at(node, core)?;
+            for shard in 0..self.swarm.setup.shards {
+                self.look_at(node, shard)?;
             }
             self.look_at_memory(node)?;
             self.look_at_member(node);
@@ -72,17 +72,17 @@ impl Run {
         coverage.hit_if(RarePath::OwnerSilent, counters.owner_timeouts > 0);
         coverage.hit_if(RarePath::Relayed, counters.relayed_requests > 0);
         coverage.hit_if(RarePath::LookupFailed, counters.lookups_failed > 0);
-        coverage.hit_if(RarePath::OtherCore, counters.mailbox_hops > 0);
+        coverage.hit_if(RarePath::OtherShard, counters.mailbox_hops > 0);
         coverage.hit_if(RarePath::RecordsClaimed, counters.claimed_records > 0);
         coverage.hit_if(RarePath::WriteFoundAgain, counters.repeated_writes > 0);
         Ok(())
     }
 
-    /// The cores of a host share its limit.
+    /// The shards of a host share its limit.
     fn look_at_memory(&self, node: usize) -> Result<(), String> {
         let setup = &self.swarm.setup;
         let bytes = self.world.memory_used(node);
-        match bytes > (setup.memory_max + RECOVERY_BYTES) * u64::from(setup.cores) {
+        match bytes > (setup.memory_max + RECOVERY_BYTES) * u64::from(setup.shards) {
             true => Err(format!("node {node} holds {bytes} bytes")),
             false => Ok(()),
         }
@@ -174,11 +174,11 @@ impl Run {
         // A host without room leaves its slots to other hosts.
         let without_room = || {
             self.world
-                .cores()
+                .shards()
                 .map(|it| it.doubt_report().without_room)
                 .sum::<u64>()
         };
-        let are_served = self.world.cores().all(|core| {
+        let are_served = self.world.shards().all(|core| {
             let report = core.copies_report();
             if self.is_tight() {
                 // In a full memory there may be no room for copies.
@@ -191,11 +191,11 @@ impl Run {
 
     pub(super) fn has_doubt(&self) -> bool {
         self.world
-            .cores()
+            .shards()
             .any(|core| core.doubt_report().in_doubt > 0)
     }
 
-    /// Describes the cores whose slots are not all level, one core a line.
+    /// Describes the shards whose slots are not all level, one shard a line.
     pub(super) fn shown_copies(&self) -> String {
         let setup = &self.swarm.setup;
         let line = |(node, number): (usize, u8)| {
@@ -204,17 +204,17 @@ impl Run {
             let own = setup
                 .slots
                 .iter()
-                .filter(|slot| slot.core(setup.cores) == number);
+                .filter(|slot| slot.shard(setup.shards) == number);
             let slots: Vec<_> = own.filter(|slot| core.is_in_doubt(**slot)).collect();
             let is_in_sync = copies.unserved + copies.misplaced + copies.incomplete() == 0;
             let level = core.levels().own();
             (!is_in_sync).then(|| {
-                format!("    core {node}.{number} ({level:?}): {copies:?}, {doubt:?} {slots:?}\n")
+                format!("    shard {node}.{number} ({level:?}): {copies:?}, {doubt:?} {slots:?}\n")
             })
         };
-        let cores =
-            (0..setup.nodes).flat_map(|node| (0..setup.cores).map(move |core| (node, core)));
-        cores.filter_map(line).collect()
+        let shards =
+            (0..setup.nodes).flat_map(|node| (0..setup.shards).map(move |shard| (node, shard)));
+        shards.filter_map(line).collect()
     }
 
     /// The ring pointers of all live members.
@@ -232,16 +232,16 @@ impl Run {
     }
 
     fn refuses(&self, node: usize, is_meant: impl Fn(&AppendError) -> bool) -> bool {
-        let cores = 0..self.swarm.setup.cores;
-        let mut cores = cores.filter_map(|core| self.world.core(node, core));
-        cores.any(|core| refusal_of(core).is_some_and(|refusal| is_meant(&refusal)))
+        let shards = 0..self.swarm.setup.shards;
+        let mut shards = shards.filter_map(|shard| self.world.core(node, shard));
+        shards.any(|shard| refusal_of(shard).is_some_and(|refusal| is_meant(&refusal)))
     }
 
     /// Whether a log of this node refused writes when the last process ended.
     pub(super) fn has_refused(&self, node: usize) -> bool {
-        let cores = 0..self.swarm.setup.cores;
-        let mut cores = cores.filter_map(|core| self.world.last_core(node, core));
-        cores.any(|core| refusal_of(core).is_some())
+        let shards = 0..self.swarm.setup.shards;
+        let mut shards = shards.filter_map(|shard| self.world.last_core(node, shard));
+        shards.any(|shard| refusal_of(shard).is_some())
     }
 
     /// Whether a log of this node refuses writes until the disk has room.
@@ -257,7 +257,7 @@ impl Run {
     }
 }
 
-/// Why the log of a core refuses writes, if it does.
+/// Why the log of a shard refuses writes, if it does.
 fn refusal_of(core: &Core) -> Option<AppendError> {
     match core.shard().phase() {
         Phase::Open(report) => report.refusal,

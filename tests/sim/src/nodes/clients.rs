@@ -59,7 +59,7 @@ struct Asked {
     slot: Option<Slot>,
     /// Whether the node that was asked owned the key.
     is_own: bool,
-    /// The core of a lookup that had to fail when it was sent.
+    /// The shard of a lookup that had to fail when it was sent.
     doomed_at: Option<u8>,
 }
 
@@ -229,18 +229,18 @@ impl Clients {
         what: What,
         sent: Sight,
     ) -> Option<Ticket> {
-        let core = self.dice.index(usize::from(world.setup().cores));
-        let core = u8::try_from(core).expect("few cores");
+        let shard = self.dice.index(usize::from(world.setup().shards));
+        let shard = u8::try_from(shard).expect("few shards");
         let (slot, is_own) = match &request {
             Question::Key(request) => (Some(request.key.slot()), owns(world, node, request)),
             Question::Lookup(..) => (None, false),
         };
         let is_doomed =
-            matches!(what, What::Lookup(target) if must_fail(world, (node, core), target));
-        let ticket = world.ask(node, core, request)?;
+            matches!(what, What::Lookup(target) if must_fail(world, (node, shard), target));
+        let ticket = world.ask(node, shard, request)?;
         self.note_asked(world, ticket, (node, slot, is_own), what, sent);
         if let Some(asked) = self.asked.get_mut(&ticket) {
-            asked.doomed_at = is_doomed.then_some(core);
+            asked.doomed_at = is_doomed.then_some(shard);
         }
         Some(ticket)
     }
@@ -314,10 +314,10 @@ impl Clients {
             check_two_disks(world, slot, version)?;
         }
         // A doubt that has ended shows again only after a longer time, so this one has lasted throughout.
-        if let (What::Lookup(target), Some(core), Answer::Owner(_)) =
+        if let (What::Lookup(target), Some(shard), Answer::Owner(_)) =
             (asked.what, asked.doomed_at, &answer)
             && world.now() < asked.sent.at + world.setup().reach_timeout
-            && must_fail(world, (node, core), target)
+            && must_fail(world, (node, shard), target)
         {
             return Err(format!(
                 "node {node} has no majority, and names an owner of {target:?}"
@@ -471,9 +471,9 @@ fn owns(world: &World, node: usize, request: &Request<Vec<u8>>) -> bool {
     ring.is_some_and(|ring| ring.view().owner_of(&request.key.position()).is_some())
 }
 
-/// Whether a core has to refuse a lookup: its host is alone in its ring, needs a majority, and refuses reads there.
-fn must_fail(world: &World, (node, core): (usize, u8), target: Id) -> bool {
-    let Some(core) = world.core(node, core) else {
+/// Whether a shard has to refuse a lookup: its host is alone in its ring, needs a majority, and refuses reads there.
+fn must_fail(world: &World, (node, shard): (usize, u8), target: Id) -> bool {
+    let Some(core) = world.core(node, shard) else {
         return false;
     };
     let mut slots = world.setup().slots.iter();

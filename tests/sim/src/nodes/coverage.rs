@@ -75,8 +75,8 @@ pub enum RarePath {
     LongWay,
     /// A lookup ended without an owner.
     LookupFailed,
-    /// A core handed a request to the shard of another core.
-    OtherCore,
+    /// A shard handed a request to the shard of another shard.
+    OtherShard,
     /// A node joined an existing ring for the first time.
     Joined,
     /// A node that had been a member joined again.
@@ -163,7 +163,7 @@ impl RarePath {
         Self::DeadHopPassed,
         Self::LongWay,
         Self::LookupFailed,
-        Self::OtherCore,
+        Self::OtherShard,
         Self::Joined,
         Self::Rejoined,
         Self::LeftInOrder,

@@ -1,4 +1,4 @@
-//! The disk of one core: how long each job takes, and which job fails. `crate::disk` decides
+//! The disk of one shard: how long each job takes, and which job fails. `crate::disk` decides
 //! what survives a crash.
 
 use std::time::Duration;
@@ -40,7 +40,7 @@ pub struct DiskMood {
     pub is_stuck: bool,
 }
 
-/// The disk of one core.
+/// The disk of one shard.
 pub(super) struct Drive {
     disk: SimDisk,
     /// Jobs in progress, in the same order as in `disk`.

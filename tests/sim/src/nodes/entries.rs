@@ -1,4 +1,4 @@
-//! Gives a client's request to a core through one of the entries that the real servers use.
+//! Gives a client's request to a shard through one of the entries that the real servers use.
 
 use engine::core::Core;
 use engine::owner::LocalRead;
@@ -60,10 +60,10 @@ impl World {
         }
     }
 
-    /// Takes the frames that a core sends to a native client.
+    /// Takes the frames that a shard sends to a native client.
     pub(super) fn reply_to_client(&mut self, from: Place, bytes: &[u8]) {
         for frame in codec::frames(bytes) {
-            let frame = frame.expect("cores send complete frames");
+            let frame = frame.expect("shards send complete frames");
             match codec::decode(&self.setup.params, &frame.header, frame.body) {
                 Ok(Message::Answer(answer)) => {
                     self.answer_client(from, Ticket(frame.header.request.0), answer.into_owned());
@@ -75,7 +75,7 @@ impl World {
 
     pub(super) fn answer_client(&mut self, from: Place, ticket: Ticket, answer: Answer<Vec<u8>>) {
         let node = usize::from(from.node);
-        self.note(node, Some(from.core), || {
+        self.note(node, Some(from.shard), || {
             let heard = match &answer {
                 Answer::Value(it) => format!("{} {} B", it.version, it.value.len()),
                 answer => format!("{answer:?}"),

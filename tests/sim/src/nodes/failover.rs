@@ -35,7 +35,7 @@ pub struct Outcome {
     pub bytes: u64,
     /// The steps of slots.
     pub steps: u64,
-    /// How often a core gave up a host that ran and was in reach.
+    /// How often a shard gave up a host that ran and was in reach.
     pub live_given_up: u64,
     pub cost: Cost,
     /// The sum of the waits that clients have noticed.
@@ -71,7 +71,7 @@ enum Promise {
     LateFailover,
     /// The same after a host has waited for its disk.
     DiskFailover,
-    /// The same after the cores of a host have waited for one that stands still.
+    /// The same after the shards of a host have waited for one that stands still.
     CoreFailover,
     /// Only the requests in progress at the first two stalls of a host may fail.
     Stalls,
@@ -87,11 +87,11 @@ impl Failover {
     pub fn new(seed: u64, is_kademlia: bool) -> Self {
         let hosts = if seed.is_multiple_of(2) { 5 } else { 3 };
         let mut setup = Self::setup(seed, hosts + 1);
-        setup.cores = 1 + (seed / 4 % 2) as u8;
+        setup.shards = 1 + (seed / 4 % 2) as u8;
         setup.doubt.needs_majority = (seed / 2).is_multiple_of(2);
         setup.kademlia = is_kademlia.then(KademliaConfig::default);
         let mut ring = Self::unstarted(setup, hosts);
-        // With links at any core, a shard that stands still cuts off only some hosts. A ring that serves
+        // With links at any shard, a shard that stands still cuts off only some hosts. A ring that serves
         // minorities may then accept writes on both sides, so only the other rings get that harder case.
         ring.world.moves_links_home = !ring.world.setup.doubt.needs_majority;
         ring.world.start(0, &[]);
@@ -99,10 +99,10 @@ impl Failover {
         ring
     }
 
-    /// The settings of `chordite init`, with one core for each host.
+    /// The settings of `chordite init`, with one shard for each host.
     fn setup(seed: u64, hosts: usize) -> Setup {
         Setup {
-            cores: 1,
+            shards: 1,
             params: RingParams {
                 ring: format!("sim{seed}").into(),
                 successors: 16,
@@ -182,10 +182,10 @@ impl Failover {
         });
     }
 
-    fn stop_core(&mut self, victim: usize) {
-        let core = self.dice.below(self.world.setup.cores.into()) as u8;
+    fn stop_shard(&mut self, victim: usize) {
+        let shard = self.dice.below(self.world.setup.shards.into()) as u8;
         self.observe("standstill", Promise::CoreFailover, |it| {
-            it.world.stop_thread(victim, core);
+            it.world.stop_thread(victim, shard);
             it.run_for(STANDSTILL + FAILOVER_WAIT_MAX)?;
             it.last()
         });
@@ -275,7 +275,8 @@ impl Failover {
         for (event, spared) in [("hang all", None), ("hang most", Some(spared))] {
             let victims = Vec::from_iter((0..self.hosts).filter(|it| Some(*it) != spared));
             self.observe(event, Promise::Outage, |it| {
-                let served = Vec::from_iter(it.world.cores().map(|core| it.undisputed_slots(core)));
+                let served =
+                    Vec::from_iter(it.world.shards().map(|shard| it.undisputed_slots(shard)));
                 it.set_stuck(&victims, true);
                 it.run_for(HANG)?;
                 it.last()?;
@@ -286,7 +287,7 @@ impl Failover {
                         || replica.serves_all_slots()
                         || slots.is_some_and(|it| it.into_iter().all(|it| replica.is_serving(it)))
                 };
-                let has_moved = !it.world.cores().zip(served).all(is_kept);
+                let has_moved = !it.world.shards().zip(served).all(is_kept);
                 it.set_stuck(&victims, false);
                 match has_moved && !may_move {
                     true => Err("a host has given up slots without a majority".into()),
@@ -297,7 +298,7 @@ impl Failover {
         }
     }
 
-    /// If another host has a later term in some slots that a core serves, this returns the core's other slots.
+    /// If another host has a later term in some slots that a shard serves, this returns the shard's other slots.
     /// A host that has served as a minority goes on offering such copies after the ring is in sync, if they
     /// are empty. The owner then claims the slot again, and that claim waits for the disks.
     fn undisputed_slots(&self, core: &Core) -> Option<Vec<Slot>> {
@@ -306,7 +307,7 @@ impl Failover {
         }
         let is_undisputed = |slot: &Slot| {
             let term = |it: &Core| it.shard().hard_state(*slot).term;
-            self.world.cores().all(|other| term(other) <= term(core))
+            self.world.shards().all(|other| term(other) <= term(core))
         };
         let served = Slot::all().filter(|it| core.replica().is_serving(*it));
         let (undisputed, disputed): (Vec<_>, Vec<_>) = served.partition(is_undisputed);
@@ -354,8 +355,9 @@ impl Failover {
     fn fill(&mut self, node: usize) -> Result<(), String> {
         self.clients.is_filling = true;
         let filled = self.run_until("the disk is full", |it| {
-            let mut cores = (0..it.world.setup.cores).filter_map(|core| it.world.core(node, core));
-            cores.all(|core| core.summary().refuses_writes)
+            let mut shards =
+                (0..it.world.setup.shards).filter_map(|shard| it.world.core(node, shard));
+            shards.all(|core| core.summary().refuses_writes)
         });
         self.clients.is_filling = false;
         self.clients.began = self.world.now();
@@ -376,7 +378,7 @@ impl Failover {
                 let report = core.copies_report();
                 core.is_member() && report.unserved + report.incomplete() == 0
             };
-            it.world.cores().all(is_whole) && is_ideal(&it.world.member_states(), 16)
+            it.world.shards().all(is_whole) && is_ideal(&it.world.member_states(), 16)
         })
     }
 
@@ -474,7 +476,10 @@ impl Failover {
 impl fmt::Display for Failover {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Setup {
-            seed, cores, doubt, ..
+            seed,
+            shards,
+            doubt,
+            ..
         } = self.world.setup();
         let minority = if doubt.needs_majority {
             "refuse"
@@ -484,7 +489,7 @@ impl fmt::Display for Failover {
         let hosts = self.hosts;
         write!(
             f,
-            "seed {seed}: {hosts} hosts of {cores} cores, minority = {minority}"
+            "seed {seed}: {hosts} hosts of {shards} shards, minority = {minority}"
         )
     }
 }
@@ -507,7 +512,7 @@ const EVENTS: [(&str, Events); 12] = [
     ("close", Failover::close_port),
     ("hang", Failover::hang_disk),
     ("hang-all", Failover::hang_disks),
-    ("standstill", Failover::stop_core),
+    ("standstill", Failover::stop_shard),
 ];
 
 const VIRTUAL_NODES: u16 = 32;
@@ -520,7 +525,7 @@ const GRACE: Duration = Duration::from_secs(2);
 const STALL: Duration = Duration::from_millis(1_500);
 /// A host waits so long for its disk.
 const HANG: Duration = Duration::from_secs(3);
-/// A core notices within this time that another one stands still.
+/// A shard notices within this time that another one stands still.
 const STANDSTILL: Duration = Duration::from_millis(5_500);
 /// After a write with an unknown outcome, the connection's next write of the slot may wait so much longer.
 const UNKNOWN_HOLD: Duration = Duration::from_millis(500);

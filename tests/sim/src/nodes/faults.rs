@@ -17,7 +17,7 @@ use super::tally::FaultKind;
 pub(super) enum Undo {
     /// Resume a process.
     Resume(usize),
-    /// End the stalls of a host's cores and the delays of messages between them.
+    /// End the stalls of a host's shards and the delays of messages between them.
     Stall(usize),
     /// Heal the partition between two groups of hosts.
     Partition(Vec<usize>, Vec<usize>),
@@ -141,8 +141,8 @@ impl Run {
         if self.is_poisoned(node) || self.is_full(node) {
             return false;
         }
-        (0..self.swarm.setup.cores).all(|core| {
-            let core = self.world.core(node, core);
+        (0..self.swarm.setup.shards).all(|shard| {
+            let core = self.world.core(node, shard);
             core.is_some_and(|core| core.is_recovered() && core.is_log_at_rest())
         })
     }
@@ -185,8 +185,8 @@ impl Run {
             return;
         }
         self.cut_power(node);
-        for core in 0..self.swarm.setup.cores {
-            if self.world.flip_bit(node, core).is_some() {
+        for shard in 0..self.swarm.setup.shards {
+            if self.world.flip_bit(node, shard).is_some() {
                 self.nodes[node].is_damaged = true;
             }
         }
@@ -239,9 +239,10 @@ impl Run {
         if self.world.is_paused(node) {
             return;
         }
-        let cores = self.swarm.setup.cores;
-        let core = (cores > 1 && self.dice.one_in(2)).then(|| self.dice.below(cores.into()) as u8);
-        let time = if core.is_some_and(|core| self.world.stop_thread(node, core)) {
+        let shards = self.swarm.setup.shards;
+        let shard =
+            (shards > 1 && self.dice.one_in(2)).then(|| self.dice.below(shards.into()) as u8);
+        let time = if shard.is_some_and(|shard| self.world.stop_thread(node, shard)) {
             // The other threads resume at their next look, by a clock that may be slow.
             Duration::from_millis(self.plan_undo(12_000, Undo::Resume(node))) + 2 * INTERVAL_MIN
         } else if self.world.pause(node) {

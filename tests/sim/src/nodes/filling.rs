@@ -37,7 +37,7 @@ pub(super) fn setup(seed: u64) -> Setup {
     let mut dice = Dice::new(seed ^ 0xf111);
     let mut setup = Setup::new(seed, [3, 3, 4, 4, 5, 6][dice.index(6)]);
     setup.doubt.needs_majority = true;
-    setup.cores = [1, 1, 1, 2, 2, 4][dice.index(6)];
+    setup.shards = [1, 1, 1, 2, 2, 4][dice.index(6)];
     setup.virtual_nodes = 4;
     setup.params.value_max = LONG_VALUES.1 as _;
     setup.repair_delay = Duration::from_secs(600);
@@ -138,7 +138,7 @@ impl<'a> Filling<'a> {
         self.return_and_stand_in(fullest, "the fullest host has a new disk")
     }
 
-    /// However few cores have the slots, they fill their host, and no more than that.
+    /// However few shards have the slots, they fill their host, and no more than that.
     fn expect_shared_memory(&self) -> Result<(), String> {
         let limit = self.host_limit();
         // Copies may exceed the limit, unless one owner has written all records.
@@ -268,7 +268,7 @@ impl<'a> Filling<'a> {
     }
 
     fn host_limit(&self) -> u64 {
-        MEMORY_BYTES * u64::from(self.world.setup().cores)
+        MEMORY_BYTES * u64::from(self.world.setup().shards)
     }
 
     fn tags(&self) -> usize {
@@ -303,7 +303,7 @@ fn run_seeds_with_many_large_tags() -> Outcome {
     seeds.try_for_each(|it| run_caught(FILLING_SEEDS + it, false)?.verdict)
 }
 
-/// The usual room of one core.
+/// The usual room of one shard.
 const MEMORY_BYTES: u64 = 1 << 20;
 const DISK_BYTES: u64 = 4 << 20;
 /// In a ring with more tags, all grow at the same pace.

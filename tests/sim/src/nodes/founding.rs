@@ -96,11 +96,11 @@ impl Run {
 /// Checks a write that has just been acknowledged. The position of a copy also shows
 /// a record that a later write has replaced meanwhile.
 pub(super) fn check_two_disks(world: &World, slot: Slot, version: Version) -> Result<(), String> {
-    let core = slot.core(world.setup().cores);
+    let shard = slot.shard(world.setup().shards);
     let has_it = |node: &usize| {
-        let cores = [world.core(*node, core), world.last_core(*node, core)];
-        let mut cores = cores.into_iter().flatten();
-        cores.any(|it| it.shard().position(slot) >= version.stamp)
+        let shards = [world.core(*node, shard), world.last_core(*node, shard)];
+        let mut shards = shards.into_iter().flatten();
+        shards.any(|it| it.shard().position(slot) >= version.stamp)
     };
     let disks = (0..world.setup().nodes).filter(has_it).count();
     match disks {

@@ -35,7 +35,7 @@ pub(super) struct Excuse {
 }
 
 impl Excuse {
-    /// Compares the records of one core before and after a restart. `greatest` is the greatest
+    /// Compares the records of one shard before and after a restart. `greatest` is the greatest
     /// version of a key that the host has had and that has not ended. `may_return` tells whether an
     /// older record of a key may be there again, because writes were in progress or were dropped.
     /// `is_hidden` tells whether a write that was in progress may have removed a version. Returns

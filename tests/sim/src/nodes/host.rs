@@ -1,5 +1,5 @@
-//! One simulated host: its clock, its disks and, while the node runs, the process with its cores.
-//! Inputs wait in a core's inbox until the core's next turn.
+//! One simulated host: its clock, its disks and, while the node runs, the process with its shards.
+//! Inputs wait in a shard's inbox until the shard's next turn.
 
 use std::collections::BTreeSet;
 use std::mem::swap;
@@ -30,11 +30,11 @@ use super::net::Side;
 use super::standstill::Thread;
 use super::volume::Volume;
 
-/// The address of a core within one process. When a node restarts, its cores get new places.
+/// The address of a shard within one process. When a node restarts, its shards get new places.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Place {
     pub(super) node: u16,
-    pub(super) core: u8,
+    pub(super) shard: u8,
     pub(super) boot: u32,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct Host {
     pub(super) clock: HostClock,
     /// That of its monotonic clock. It changes only between two processes.
     pub(super) rate: Rate,
-    /// The disk of each core.
+    /// The disk of each shard.
     pub(super) drives: Vec<Drive>,
     pub(super) volume: Volume,
     /// The level in its manifest.
@@ -62,7 +62,7 @@ pub(super) struct Host {
     pub(super) restored_peers: Option<Remembered>,
     /// The nodes through which its last process was to join.
     pub(super) bootstrap: Vec<NodeName>,
-    /// Its own limit of memory for each core, and the room on each of its disks.
+    /// Its own limit of memory for each shard, and the room on each of its disks.
     pub(super) memory_max: Option<u64>,
     pub(super) capacity: Option<u64>,
     /// Whether its memory limit is below what it holds.
@@ -75,14 +75,14 @@ pub(super) struct Host {
     pub(super) has_power: bool,
     /// Whether the host refuses connections although its node listens.
     pub(super) refuses_dials: bool,
-    /// The stalls of the cores: one in so many turns, and the longest stall.
+    /// The stalls of the shards: one in so many turns, and the longest stall.
     pub(super) stalls: (u64, Duration),
-    /// The delays between the cores: one in so many messages, and the longest delay.
+    /// The delays between the shards: one in so many messages, and the longest delay.
     pub(super) slow_mail: (u64, Duration),
     /// The number of processes started so far.
     pub(super) boots: u32,
     pub(super) process: Option<Process>,
-    /// For each core, the last one that had read its log and has ended. Its store shows what the
+    /// For each shard, the last one that had read its log and has ended. Its store shows what the
     /// disk must have.
     pub(super) last: Vec<Option<Core>>,
 }
@@ -114,7 +114,7 @@ pub(super) struct Process {
     pub(super) stage_until: u64,
     /// Whether every stage of stopping so far ended before its deadline.
     pub(super) is_graceful: bool,
-    /// The request to leave the ring, until the core has answered it.
+    /// The request to leave the ring, until the shard has answered it.
     pub(super) leave: Option<Ticket>,
     /// Whether the node leaves for good when it stops.
     pub(super) is_for_good: bool,
@@ -128,7 +128,7 @@ pub(super) struct Process {
 pub(super) enum Stage {
     /// The process reads its logs.
     Recovering,
-    /// The cores open their sockets, one after the other.
+    /// The shards open their sockets, one after the other.
     Opening,
     /// The node serves requests.
     Serving,
@@ -142,22 +142,22 @@ pub(super) enum Stage {
     HandingOver,
     /// The node finishes the requests of other nodes.
     Emptying,
-    /// The cores close their logs.
+    /// The shards close their logs.
     Closing,
 }
 
-/// A core with the state that the runtime keeps for it.
+/// A shard with the state that the runtime keeps for it.
 pub(super) struct Seat {
-    /// The hosts that the process before has remembered, until the core opens.
+    /// The hosts that the process before has remembered, until the shard opens.
     pub(super) stored_peers: Option<Remembered>,
     pub(super) core: Core,
     pub(super) inbox: Vec<Input>,
     pub(super) thread: Thread,
     /// The end of the current turn.
     pub(super) busy_until: u64,
-    /// The time for which the core did not run before the next turn.
+    /// The time for which the shard did not run before the next turn.
     pub(super) slept: u64,
-    /// The monotonic time of the last turn, once the core is drained.
+    /// The monotonic time of the last turn, once the shard is drained.
     pub(super) lent_since: Option<Duration>,
     /// Whether the next turn is planned.
     pub(super) is_planned: bool,
@@ -165,19 +165,19 @@ pub(super) struct Seat {
     pub(super) timer_at: Option<u64>,
     /// Whether the timer has fired.
     pub(super) is_due: bool,
-    /// Whether the core has read its log.
+    /// Whether the shard has read its log.
     pub(super) is_recovered: bool,
-    /// Whether the core accepts links.
+    /// Whether the shard accepts links.
     pub(super) is_open: bool,
-    /// The core's own link to each node.
+    /// The shard's own link to each node.
     pub(super) dialled: Vec<Option<LinkId>>,
-    /// The latest sending time among the messages that have arrived from other cores.
+    /// The latest sending time among the messages that have arrived from other shards.
     pub(super) mail_latest: u64,
-    /// For each core, the arrival time of the last message that this core has sent to it.
+    /// For each shard, the arrival time of the last message that this shard has sent to it.
     pub(super) mail_at: Vec<u64>,
 }
 
-/// An input that a core handles in a turn.
+/// An input that a shard handles in a turn.
 #[derive(Debug)]
 pub(super) enum Input {
     Ask(Ticket, Asked),
@@ -195,9 +195,9 @@ pub(super) enum Input {
     SynAck(LinkId),
     Hello(LinkId),
     Welcome(LinkId),
-    /// Requests of a peer that dialled this core.
+    /// Requests of a peer that dialled this shard.
     Frames(LinkId, Vec<u8>),
-    /// Answers of a peer that this core dialled.
+    /// Answers of a peer that this shard dialled.
     Answers(LinkId, Vec<u8>),
     Ended(LinkId, Side),
     Open,
@@ -216,9 +216,9 @@ pub enum Asked {
 }
 
 impl Place {
-    pub(super) fn new(node: usize, core: u8, boot: u32) -> Self {
+    pub(super) fn new(node: usize, shard: u8, boot: u32) -> Self {
         let node = u16::try_from(node).expect("few nodes");
-        Self { node, core, boot }
+        Self { node, shard, boot }
     }
 }
 
@@ -288,11 +288,11 @@ impl Host {
         }
     }
 
-    /// The core at `place`; `None` when that process has ended.
+    /// The shard at `place`; `None` when that process has ended.
     pub(super) fn seat(&mut self, place: Place) -> Option<&mut Seat> {
         let process = self.process.as_mut()?;
         let is_meant = process.boot == place.boot;
-        is_meant.then(|| &mut process.seats[usize::from(place.core)])
+        is_meant.then(|| &mut process.seats[usize::from(place.shard)])
     }
 }
 
@@ -307,7 +307,7 @@ impl Folder {
 }
 
 impl Seat {
-    pub(super) fn new(core: Core, nodes: usize, cores: u8) -> Self {
+    pub(super) fn new(core: Core, nodes: usize, shards: u8) -> Self {
         Self {
             stored_peers: None,
             core,
@@ -323,7 +323,7 @@ impl Seat {
             is_open: false,
             dialled: vec![None; nodes],
             mail_latest: 0,
-            mail_at: vec![0; usize::from(cores)],
+            mail_at: vec![0; usize::from(shards)],
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The faults of network, disks, clocks and cores that a driver can inject.
+//! The faults of network, disks, clocks and shards that a driver can inject.
 
 use engine::core::Core;
 use std::time::Duration;
@@ -126,17 +126,17 @@ impl World {
         self.tell_all(node, || Input::Renew);
     }
 
-    /// Gives each core of a host this limit of memory, also after a restart.
+    /// Gives each shard of a host this limit of memory, also after a restart.
     pub(super) fn set_memory_max(&mut self, node: usize, bytes: u64) {
         self.hosts[node].memory_max = Some(bytes);
         self.note(node, None, || format!("may use {bytes} bytes of memory"));
         self.tell_all(node, || Input::Renew);
     }
 
-    /// The memory of the records on those cores of a node that have read their logs.
+    /// The memory of the records on those shards of a node that have read their logs.
     pub(super) fn memory_used(&self, node: usize) -> u64 {
-        let cores = (0..self.setup.cores).filter_map(|core| self.core(node, core));
-        let shards = cores.map(Core::shard).filter(|it| it.is_serving());
+        let shards = (0..self.setup.shards).filter_map(|shard| self.core(node, shard));
+        let shards = shards.map(Core::shard).filter(|it| it.is_serving());
         shards.map(|it| it.memory().bytes_used).sum()
     }
 
@@ -160,10 +160,10 @@ impl World {
             return;
         }
         let boot = host.process.as_ref().map_or(0, |process| process.boot);
-        for core in 0..self.setup.cores {
-            for number in self.hosts[node].drives[usize::from(core)].take_stuck() {
+        for shard in 0..self.setup.shards {
+            for number in self.hosts[node].drives[usize::from(shard)].take_stuck() {
                 let at = self.now + self.dice.below(nanos(mood.latency_max) + 1);
-                let to = Place::new(node, core, boot);
+                let to = Place::new(node, shard, boot);
                 self.agenda.plan(at, Event::Disk { to, number });
             }
         }
@@ -174,16 +174,16 @@ impl World {
         self.hosts[node].mood
     }
 
-    /// Flips one bit in a random file of a core's log and returns the name of the file. Returns
+    /// Flips one bit in a random file of a shard's log and returns the name of the file. Returns
     /// `None` when there is no such file or the host has power.
-    pub fn flip_bit(&mut self, node: usize, core: u8) -> Option<FileName> {
+    pub fn flip_bit(&mut self, node: usize, shard: u8) -> Option<FileName> {
         let host = &mut self.hosts[node];
         if host.has_power {
             return None;
         }
-        let drive = &mut host.drives[usize::from(core)];
+        let drive = &mut host.drives[usize::from(shard)];
         let flipped = drive.flip_bit(&mut self.dice, &mut self.tally);
-        self.note(node, Some(core), || {
+        self.note(node, Some(shard), || {
             format!("a bit of {flipped:?} is flipped")
         });
         flipped
@@ -206,12 +206,12 @@ impl World {
         self.note(node, None, || format!("clock is {ahead_ms} ms ahead"));
     }
 
-    /// Makes one in `one_in` turns of a node's cores up to `max` longer; none when 0.
+    /// Makes one in `one_in` turns of a node's shards up to `max` longer; none when 0.
     pub fn set_stalls(&mut self, node: usize, one_in: u64, max: Duration) {
         self.hosts[node].stalls = (one_in, max);
     }
 
-    /// Delays one in `one_in` messages between a node's cores by up to `max`; none when 0.
+    /// Delays one in `one_in` messages between a node's shards by up to `max`; none when 0.
     pub fn set_mail(&mut self, node: usize, one_in: u64, max: Duration) {
         self.hosts[node].slow_mail = (one_in, max);
     }

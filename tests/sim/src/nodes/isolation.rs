@@ -55,7 +55,7 @@ pub(super) fn setup(seed: u64) -> Setup {
     let mut dice = Dice::new(seed ^ 0x1501);
     let mut setup = Setup::new(seed, 6);
     setup.doubt.needs_majority = !dice.one_in(8);
-    setup.cores = [1, 1, 2][dice.index(3)];
+    setup.shards = [1, 1, 2][dice.index(3)];
     setup.params.ring = format!("sim{seed}").into();
     setup.params.successors = 16;
     setup.params.virtual_nodes_max = 64;
@@ -292,7 +292,7 @@ impl Clients {
         for (key, acknowledged) in &self.acknowledged {
             let slot = key.slot();
             for node in hosts_of(slot) {
-                let core = world.core(node, slot.core(world.setup().cores));
+                let core = world.core(node, slot.shard(world.setup().shards));
                 let version = core.and_then(|it| Some(it.shard().store().record(key)?.version));
                 if version < Some(*acknowledged) {
                     return Err(format!(

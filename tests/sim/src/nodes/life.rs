@@ -42,7 +42,7 @@ impl World {
         }
         let names = bootstrap.iter().map(|&node| self.names[node].clone());
         let names: Vec<_> = names.collect();
-        let cores = self.setup.cores;
+        let shards = self.setup.shards;
         let is_open = self.variant == Variant::Open;
         let mut dice = Dice::new(
             self.setup.seed ^ (node as u64) << 32 ^ u64::from(self.hosts[node].boots) << 48,
@@ -62,19 +62,19 @@ impl World {
             },
         };
         self.hosts[node].rate = rate;
-        let pool = Mutex::new(Pool::new(cores));
+        let pool = Mutex::new(Pool::new(shards));
         let lender: Lender =
-            Arc::new(move |usage| pool.lock().expect("no core has panicked").settle(usage));
-        let ledger = Mutex::new(Ledger::new(cores));
-        let booker = Booker::new(move |it| ledger.lock().expect("no core has panicked").book(it));
+            Arc::new(move |usage| pool.lock().expect("no shard has panicked").settle(usage));
+        let ledger = Mutex::new(Ledger::new(shards));
+        let booker = Booker::new(move |it| ledger.lock().expect("no shard has panicked").book(it));
         let mut seats = Vec::new();
-        for core in 0..cores {
+        for shard in 0..shards {
             let seed = self.dice.roll();
             let name = &self.names[node];
-            let mut config = self.setup.core(name, core, names.clone(), seed);
+            let mut config = self.setup.shard(name, shard, names.clone(), seed);
             config.copies.compare_interval = self.compare_interval;
             let host = &self.hosts[node];
-            config.shard.memory_max = host.memory_max.unwrap_or(self.setup.memory_max);
+            config.store.memory_max = host.memory_max.unwrap_or(self.setup.memory_max);
             let mut builder = Builder {
                 stored: StoredLevels {
                     names: host.level,
@@ -101,7 +101,7 @@ impl World {
             }
             let mut core = builder.build();
             core.share_rate(booker.clone());
-            if cores > 1 {
+            if shards > 1 {
                 core.join_pool(Arc::clone(&lender));
             }
             let roster = self
@@ -113,7 +113,7 @@ impl World {
                     .map(Roster::remembered)
                     .or(host.restored_peers.as_ref())
                     .cloned(),
-                ..Seat::new(core, self.setup.nodes, cores)
+                ..Seat::new(core, self.setup.nodes, shards)
             });
         }
         let host = &mut self.hosts[node];
@@ -140,10 +140,10 @@ impl World {
                 "starts"
             }
         });
-        for core in 0..cores {
-            let place = Place::new(node, core, boot);
+        for shard in 0..shards {
+            let place = Place::new(node, shard, boot);
             let host = &mut self.hosts[node];
-            let files = host.drives[usize::from(core)].files();
+            let files = host.drives[usize::from(shard)].files();
             if let Some(seat) = host.seat(place) {
                 if self.setup.compares_clocks {
                     seat.core.handle_clock(now, now.mono);
@@ -225,7 +225,7 @@ impl World {
     pub(super) fn unmount(&mut self, node: usize) -> Folder {
         self.tally.count(FaultKind::Wipe);
         self.note(node, None, || "loses its disks");
-        let drives = (0..self.setup.cores).map(|_| Drive::new(self.dice.roll()));
+        let drives = (0..self.setup.shards).map(|_| Drive::new(self.dice.roll()));
         let mut folder = Folder::empty(drives.collect());
         self.hosts[node].swap_folder(&mut folder);
         folder
@@ -255,8 +255,8 @@ impl World {
         let boot = process.boot;
         self.tally.count(FaultKind::Leave);
         self.note(node, None, || "is asked to leave");
-        for core in 0..self.setup.cores {
-            self.deliver(Place::new(node, core, boot), Input::RefuseClients);
+        for shard in 0..self.setup.shards {
+            self.deliver(Place::new(node, shard, boot), Input::RefuseClients);
         }
         self.look_again(Place::new(node, 0, boot));
         true
@@ -298,20 +298,23 @@ impl World {
             seat.slept += self.now - process.paused_at;
         }
         self.note(node, None, || "resumes");
-        for core in 0..self.setup.cores {
-            self.wake(Place::new(node, core, boot));
+        for shard in 0..self.setup.shards {
+            self.wake(Place::new(node, shard, boot));
         }
     }
 
-    /// Notes that a core has read its log. When all cores have, they open their sockets.
+    /// Notes that a shard has read its log. When all shards have, they open their sockets.
     pub(super) fn recovered(&mut self, place: Place) {
         let node = usize::from(place.node);
         let Some(seat) = self.seat(place) else { return };
         if !mem::replace(&mut seat.is_recovered, true) {
             let report = seat.core.shard().recovered().cloned().unwrap_or_default();
-            let core = place.core;
-            self.node_events
-                .push_back(NodeEvent::Recovered { node, core, report });
+            let shard = place.shard;
+            self.node_events.push_back(NodeEvent::Recovered {
+                node,
+                shard,
+                report,
+            });
         }
         let Some(process) = &mut self.hosts[node].process else {
             return;
@@ -321,9 +324,9 @@ impl World {
         }
         process.stage = Stage::Opening;
         let mut at = self.now;
-        for core in (0..self.setup.cores).rev() {
+        for shard in (0..self.setup.shards).rev() {
             at += 1 + self.dice.below(OPEN_TIME);
-            let to = Place { core, ..place };
+            let to = Place { shard, ..place };
             self.agenda.plan(at, Event::Open { to });
         }
     }
@@ -332,27 +335,27 @@ impl World {
         self.deliver(to, Input::Open);
     }
 
-    /// Notes that a core has opened its sockets. Core 0 is the last one, and with it the node
+    /// Notes that a shard has opened its sockets. Shard 0 is the last one, and with it the node
     /// serves.
     pub(super) fn opened(&mut self, place: Place) {
         let node = usize::from(place.node);
         let is_memory_full = self.hosts[node].is_memory_full;
-        if let (0, Some(process)) = (place.core, &mut self.hosts[node].process) {
+        if let (0, Some(process)) = (place.shard, &mut self.hosts[node].process) {
             process.stage = Stage::Serving;
             self.node_events.push_back(NodeEvent::Serving { node });
             // The low limit drops tombstones, so it comes after the check of the recovered records.
-            for core in (0..self.setup.cores).filter(|_| is_memory_full) {
-                self.deliver_later(Place { core, ..place }, Input::Renew);
+            for shard in (0..self.setup.shards).filter(|_| is_memory_full) {
+                self.deliver_later(Place { shard, ..place }, Input::Renew);
             }
         }
     }
 
     /// Ends the process of a node that cannot use its log.
     pub(super) fn refuse_start(&mut self, place: Place, error: String) {
-        let (node, core) = (usize::from(place.node), place.core);
-        self.note(node, Some(core), || format!("cannot start: {error}"));
+        let (node, shard) = (usize::from(place.node), place.shard);
+        self.note(node, Some(shard), || format!("cannot start: {error}"));
         self.node_events
-            .push_back(NodeEvent::Refused { node, core, error });
+            .push_back(NodeEvent::Refused { node, shard, error });
         self.end_process(node);
     }
 
@@ -417,13 +420,13 @@ impl World {
             (Stage::Retiring, _) => {
                 let process = self.hosts[usize::from(place.node)].process.as_ref();
                 let is_for_good = process.is_some_and(|process| process.is_for_good);
-                for core in 0..self.setup.cores {
-                    self.deliver(Place { core, ..place }, Input::Retire { is_for_good });
+                for shard in 0..self.setup.shards {
+                    self.deliver(Place { shard, ..place }, Input::Retire { is_for_good });
                 }
             }
             (Stage::Closing, _) => {
-                for core in 0..self.setup.cores {
-                    self.deliver(Place { core, ..place }, Input::CloseLog);
+                for shard in 0..self.setup.shards {
+                    self.deliver(Place { shard, ..place }, Input::CloseLog);
                 }
             }
             _ => {}
@@ -521,7 +524,7 @@ impl Process {
     }
 }
 
-/// The longest time between the moments at which two cores open their sockets, in nanoseconds.
+/// The longest time between the moments at which two shards open their sockets, in nanoseconds.
 const OPEN_TIME: u64 = 200_000;
 /// The longest time until a kernel retransmits after a partition has healed.
 const RESEND_MAX: Duration = Duration::from_millis(800);

@@ -1,4 +1,4 @@
-//! One simulated TCP connection from a core to another host: the state of its two ends, and the
+//! One simulated TCP connection from a shard to another host: the state of its two ends, and the
 //! messages in transit in each direction. `wire` decides when it opens and closes.
 
 use std::collections::VecDeque;
@@ -17,7 +17,7 @@ pub(super) struct Link {
     pub(super) dialler: Place,
     /// The dialled host.
     pub(super) host: usize,
-    /// The core that accepted the connection, once one has.
+    /// The shard that accepted the connection, once one has.
     pub(super) acceptor: Option<Place>,
     dialler_status: Status,
     acceptor_status: Status,
@@ -25,7 +25,7 @@ pub(super) struct Link {
     pub(super) queue: Vec<Vec<u8>>,
     /// The size of `queue` in bytes.
     pub(super) queue_bytes: usize,
-    /// Whether the link was ever up for the dialling core.
+    /// Whether the link was ever up for the dialling shard.
     pub(super) was_up: bool,
     /// Set if one end has refused the other.
     pub(super) refusal: Option<OtherFounding>,
@@ -74,9 +74,9 @@ pub(super) enum Cargo {
     Syn,
     /// The dialled host accepts the connection.
     SynAck,
-    /// The dialling core begins the handshake.
+    /// The dialling shard begins the handshake.
     Hello,
-    /// The accepting core completes the handshake.
+    /// The accepting shard completes the handshake.
     Welcome,
     /// The founding of the sender, which a real link tells in its Hello, or in a second one.
     Founding(FoundingId),
@@ -91,13 +91,13 @@ impl LinkId {
         Self(u32::try_from(number).expect("few links"))
     }
 
-    /// The number by which a core knows this link.
+    /// The number by which a shard knows this link.
     pub(super) fn number(self) -> u64 {
         u64::from(self.0)
     }
 
-    pub(super) fn of_core(number: u64) -> Self {
-        Self(u32::try_from(number).expect("cores only use the numbers of links"))
+    pub(super) fn of_shard(number: u64) -> Self {
+        Self(u32::try_from(number).expect("shards only use the numbers of links"))
     }
 }
 
@@ -133,7 +133,7 @@ impl Link {
         }
     }
 
-    /// Closes an end whose process is gone, so that no core has to be told.
+    /// Closes an end whose process is gone, so that no shard has to be told.
     pub(super) fn drop_end(&mut self, side: Side) {
         if self.has_open(side) {
             self.set_status(side, Status::Closed);
@@ -158,7 +158,7 @@ impl Link {
         }
     }
 
-    /// The core at an end.
+    /// The shard at an end.
     pub(super) const fn place(&self, side: Side) -> Option<Place> {
         match side {
             Side::Dialler => Some(self.dialler),

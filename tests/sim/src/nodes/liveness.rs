@@ -26,56 +26,56 @@ impl Run {
     pub(super) fn live(&mut self) -> Result<(), String> {
         self.is_liveness = true;
         self.undo_all();
-        // The hosts outside the core end now. An owner that waits for them answers that it is busy, within a deadline.
+        // The other hosts end now. An owner that waits for them answers that it is busy, within a deadline.
         self.world.room.healed_at = Some(self.world.now() + self.swarm.setup.request_deadline);
-        let core = self.choose_core();
-        let before = self.copies(&core);
+        let survivors = self.choose_survivors();
+        let before = self.copies(&survivors);
         self.call_all();
         let needs_liveness = self.promises.has_memberships() && !self.may_need_operator();
         self.coverage.hit_if(RarePath::P4Applied, needs_liveness);
-        if !self.settle(&core)? {
+        if !self.settle(&survivors)? {
             return Ok(());
         }
         self.stale_until = self.stale_until.min(self.world.now());
-        self.note_repair(&core, &before);
+        self.note_repair(&survivors, &before);
         if !self.is_tight() {
-            self.check_copies(&core)?;
+            self.check_copies(&survivors)?;
         }
-        self.check_survivors(&core)?;
+        self.check_survivors(&survivors)?;
         self.audit()?;
         self.read_objects()?;
         pipelines::read_again(self)?;
-        self.check_lookups(&core)?;
-        self.check_records(&core)?;
+        self.check_lookups(&survivors)?;
+        self.check_records(&survivors)?;
         // With little memory, records come and go during a scan.
         if !self.is_tight() {
-            scans::check(self, &core)?;
+            scans::check(self, &survivors)?;
         }
-        self.check_detour(&core)?;
+        self.check_detour(&survivors)?;
         if !self.is_tight() {
-            self.check_rest(&core)?;
+            self.check_rest(&survivors)?;
         }
         if self.swarm.profile == Profile::Log || self.dice.one_in(4) {
-            self.check_after_power_cut(&core)?;
+            self.check_after_power_cut(&survivors)?;
         }
         Ok(())
     }
 
     /// Chooses the nodes that are healed, and ends the others for good.
-    fn choose_core(&mut self) -> Vec<usize> {
+    fn choose_survivors(&mut self) -> Vec<usize> {
         let nodes = self.nodes.len();
         // A crashed node may be the only other one with a value. Calm seeds then end no node.
         let has_crashed = |node| self.world.state(node) != NodeState::Serving;
         let ends_none = self.swarm.is_calm && (0..nodes).any(has_crashed);
         // Most promises end with a lost disk.
         let ends_none = ends_none || self.dice.one_in(2);
-        let mut core: Vec<usize> = (0..nodes)
+        let mut survivors: Vec<usize> = (0..nodes)
             .filter(|_| !self.dice.one_in(4) || ends_none)
             .collect();
-        if core.is_empty() {
-            core.push(self.dice.index(nodes));
+        if survivors.is_empty() {
+            survivors.push(self.dice.index(nodes));
         }
-        for node in (0..nodes).filter(|node| !core.contains(node)) {
+        for node in (0..nodes).filter(|node| !survivors.contains(node)) {
             self.nodes[node].is_dead = true;
             self.history.disks_lost += 1;
             if self.dice.one_in(2) {
@@ -85,16 +85,21 @@ impl Run {
             }
             self.ended(node);
         }
-        core
+        survivors
     }
 
     /// Waits until the ring is ideal. Meanwhile it does the work of an operator: it starts nodes
     /// that are down, and restarts nodes whose log has failed or that have no ring to join. Where
     /// the ring does not promise to end all doubt, it accepts the loss. Returns false if a node of a
     /// ring without memberships has no room for the records of a slot, and so must not serve it.
-    fn settle(&mut self, core: &[usize]) -> Result<bool, String> {
+    fn settle(&mut self, survivors: &[usize]) -> Result<bool, String> {
         let begun = self.world.now();
-        let refusals = |run: &Self| core.iter().map(|it| run.memory_refusals(*it)).sum::<u64>();
+        let refusals = |run: &Self| {
+            survivors
+                .iter()
+                .map(|it| run.memory_refusals(*it))
+                .sum::<u64>()
+        };
         let bound = begun + SETTLE_MIN + self.swarm.setup.stabilize_interval * SETTLE_INTERVALS;
         // Requests and slow disk jobs from the time of the faults may still fail. Wait until they
         // have ended.
@@ -102,16 +107,16 @@ impl Run {
         let mut refused_at = begun;
         let mut accepts_at = quiet;
         while self.world.now() < bound {
-            for node in core {
+            for node in survivors {
                 self.see_to(*node);
             }
-            self.found(core);
+            self.found(survivors);
             let next = self.world.now() + LOOK_PAUSE;
             let refused = refusals(self);
             self.run_to(next)?;
             let takes_writes = |node: usize| !self.is_full(node) && !self.is_poisoned(node);
             let is_well = |node: &usize| self.is_whole(*node) && takes_writes(*node);
-            if !core.iter().all(is_well) || !self.is_ideal() {
+            if !survivors.iter().all(is_well) || !self.is_ideal() {
                 accepts_at = accepts_at.max(next + OPERATOR_PAUSE);
             } else if next >= quiet && self.are_in_sync() && !self.awaits_room() {
                 return Ok(true);
@@ -124,10 +129,10 @@ impl Run {
             }
         }
         let is_old = |node: &usize| self.world.hosts[*node].level == FormatLevel::Compatible;
-        if core.iter().any(is_old) && self.is_tight() && refused_at + REFUSALS_PAUSE > bound {
+        if survivors.iter().any(is_old) && self.is_tight() && refused_at + REFUSALS_PAUSE > bound {
             return Ok(false);
         }
-        let states = core.iter().map(|node| self.world.state(*node));
+        let states = survivors.iter().map(|node| self.world.state(*node));
         let states: Vec<_> = states.collect();
         let fault = match (self.has_doubt(), self.may_need_operator()) {
             _ if !self.is_ideal() => "the ring is not ideal",
@@ -136,7 +141,7 @@ impl Run {
             (false, _) => "not all nodes are ready with level slots",
         };
         Err(format!(
-            "{fault}; healed at {begun:?}, nodes {core:?} are {states:?}\n{}{}",
+            "{fault}; healed at {begun:?}, nodes {survivors:?} are {states:?}\n{}{}",
             self.shown_copies(),
             shown(&self.members())
         ))
@@ -147,7 +152,7 @@ impl Run {
     fn awaits_room(&self) -> bool {
         let slots = (0..self.swarm.load.keys).map(|key| name(key).slot());
         !self.is_tight()
-            && self.world.cores().any(|core| {
+            && self.world.shards().any(|core| {
                 let mut slots = slots.clone();
                 let replica = core.replica();
                 slots.any(|it| {
@@ -171,11 +176,11 @@ impl Run {
     }
 
     /// When all nodes are up and none of them has a ring, restarts one of them to found it.
-    fn found(&mut self, core: &[usize]) {
+    fn found(&mut self, survivors: &[usize]) {
         let is_up = |node: &usize| self.world.state(*node) == NodeState::Serving;
         let has_ring = |node: &usize| self.is_member(*node) || self.nodes[*node].founds;
-        if core.iter().all(is_up) && !core.iter().any(has_ring) {
-            let node = core[self.dice.index(core.len())];
+        if survivors.iter().all(is_up) && !survivors.iter().any(has_ring) {
+            let node = survivors[self.dice.index(survivors.len())];
             self.world.kill(node);
             self.ended(node);
             self.start(node);
@@ -184,13 +189,13 @@ impl Run {
 
     /// Checks that each key has its newest answered write or a newer one, unless that write is lost
     /// with the disks that had it.
-    fn check_survivors(&mut self, core: &[usize]) -> Result<(), String> {
+    fn check_survivors(&mut self, survivors: &[usize]) -> Result<(), String> {
         if !self.swarm.is_strict() || self.is_tight() || self.swarm.profile == Profile::Log {
             return Ok(());
         }
         for key in 0..self.swarm.load.keys {
             let name = name(key);
-            let owner = core.iter().find(|node| self.owns(**node, key));
+            let owner = survivors.iter().find(|node| self.owns(**node, key));
             let held = owner.and_then(|owner| self.held(*owner).remove(&name));
             let now = sight(&self.world, &self.history, key);
             // A host that was away for longer than a short-lived value shows what it has.
@@ -215,7 +220,7 @@ impl Run {
     }
 
     /// Checks that every node finds the right owner of some positions.
-    fn check_lookups(&mut self, core: &[usize]) -> Result<(), String> {
+    fn check_lookups(&mut self, survivors: &[usize]) -> Result<(), String> {
         for round in 0..LOOKUPS {
             let members = self.members();
             let target = match round {
@@ -224,7 +229,7 @@ impl Run {
             };
             let owner = members.iter().map(|member| member.id);
             let owner = owner.min_by_key(|id| target.distance_to(id));
-            for &node in core {
+            for &node in survivors {
                 let mode = [LookupMode::Cached, LookupMode::Recursive][self.dice.index(2)];
                 let asked =
                     self.clients
@@ -246,8 +251,8 @@ impl Run {
 
     /// Checks that a write through every node succeeds, and that all nodes then read what the owner
     /// holds.
-    fn check_records(&mut self, core: &[usize]) -> Result<(), String> {
-        for &node in core {
+    fn check_records(&mut self, survivors: &[usize]) -> Result<(), String> {
+        for &node in survivors {
             let key = self.dice.index(self.swarm.load.keys);
             let is_put = self.dice.below(4) > 0;
             let answer = self.insist(node, |clients, world, history| {
@@ -267,21 +272,21 @@ impl Run {
                     "a write of key {key} through node {node} ends in {answer:?}"
                 ));
             }
-            self.check_key(core, key)?;
+            self.check_key(survivors, key)?;
         }
         Ok(())
     }
 
     /// Cuts a node off from an owner while all other nodes reach both. Checks that the node can
     /// still write or read a key of that owner.
-    fn check_detour(&mut self, core: &[usize]) -> Result<(), String> {
+    fn check_detour(&mut self, survivors: &[usize]) -> Result<(), String> {
         // An open ring has no witnesses, and does not promise a way around a broken link.
-        if core.len() < 3 || self.swarm.variant() == Variant::Open {
+        if survivors.len() < 3 || self.swarm.variant() == Variant::Open {
             return Ok(());
         }
-        let at = self.dice.index(core.len());
-        let step = 1 + self.dice.index(core.len() - 1);
-        let (node, owner) = (core[at], core[(at + step) % core.len()]);
+        let at = self.dice.index(survivors.len());
+        let step = 1 + self.dice.index(survivors.len() - 1);
+        let (node, owner) = (survivors[at], survivors[(at + step) % survivors.len()]);
         let keys = 0..self.swarm.load.keys;
         let is_meant = |key: &usize| {
             // With `minority = refuse`, the owner may need the node for its majority.
@@ -307,11 +312,11 @@ impl Run {
                 })
             };
             let mut answer = put(self)?;
-            // With `minority = refuse`, a write that went into the cut is not sent again. Each core
+            // With `minority = refuse`, a write that went into the cut is not sent again. Each shard
             // has a link of its own, and loses at most one write to it.
             let setup = &self.swarm.setup;
             for _ in 0..if setup.doubt.needs_majority {
-                setup.cores
+                setup.shards
             } else {
                 0
             } {
@@ -339,9 +344,11 @@ impl Run {
 
     /// How many writes a node has refused because its memory was full.
     fn memory_refusals(&self, node: usize) -> u64 {
-        let cores = 0..self.swarm.setup.cores;
-        let cores = cores.filter_map(|core| self.world.core(node, core));
-        cores.map(|core| core.shard().counters().refused_full).sum()
+        let shards = 0..self.swarm.setup.shards;
+        let shards = shards.filter_map(|shard| self.world.core(node, shard));
+        shards
+            .map(|core| core.shard().counters().refused_full)
+            .sum()
     }
 
     /// Whether a node considers itself the owner of a key.
@@ -355,18 +362,21 @@ impl Run {
         let key = name(key);
         let core = self
             .world
-            .core(node, key.slot().core(self.swarm.setup.cores));
+            .core(node, key.slot().shard(self.swarm.setup.shards));
         core.is_some_and(|core| core.serves(&key))
     }
 
     /// Checks that every node reads what the owner of a key holds.
-    fn check_key(&mut self, core: &[usize], key: usize) -> Result<(), String> {
-        let owners = core.iter().copied().filter(|node| self.owns(*node, key));
+    fn check_key(&mut self, survivors: &[usize], key: usize) -> Result<(), String> {
+        let owners = survivors
+            .iter()
+            .copied()
+            .filter(|node| self.owns(*node, key));
         let owners: Vec<usize> = owners.collect();
         let [owner] = owners[..] else {
             return Err(format!("key {key} is owned by {owners:?}"));
         };
-        for &node in core {
+        for &node in survivors {
             // With little memory, the owner may take or lose a record between the read and the
             // check.
             let mut attempts = if self.is_tight() { 5 } else { 1 };
@@ -413,15 +423,15 @@ impl Run {
 
     /// Cuts the power of all nodes and waits until all serve again. Each of them is checked for its
     /// promised records when it has read its logs.
-    fn check_after_power_cut(&mut self, core: &[usize]) -> Result<(), String> {
-        for &node in core {
+    fn check_after_power_cut(&mut self, survivors: &[usize]) -> Result<(), String> {
+        for &node in survivors {
             self.world.cut_power(node);
             let book = &mut self.nodes[node];
             book.lost_power = true;
             book.lost_weakly = true;
             self.ended(node);
         }
-        for &node in core {
+        for &node in survivors {
             self.start(node);
         }
         let bound = self.world.now() + RECOVERY_MAX;
@@ -429,7 +439,7 @@ impl Run {
             let next = self.world.now() + LOOK_PAUSE;
             self.run_to(next)?;
             let serves = |node: &usize| self.world.state(*node) == NodeState::Serving;
-            if core.iter().all(serves) {
+            if survivors.iter().all(serves) {
                 return Ok(());
             }
         }

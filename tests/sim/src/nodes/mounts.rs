@@ -31,7 +31,7 @@ pub(super) fn setup(seed: u64) -> Setup {
     setup.doubt.needs_majority = true;
     // The claim at the end of that time would hide that a doubt has overlooked a real folder.
     setup.doubt.doubt_wait = None;
-    setup.cores = [1, 1, 2, 4][dice.index(4)];
+    setup.shards = [1, 1, 2, 4][dice.index(4)];
     setup.virtual_nodes = 4;
     setup.repair_delay = Duration::from_secs(600);
     setup.slots = stock::slots(TAGS);

@@ -30,17 +30,17 @@ pub struct Step {
 /// An event that the driver may want to know about.
 #[derive(Clone, PartialEq, Debug)]
 pub enum NodeEvent {
-    /// A core has read its log.
+    /// A shard has read its log.
     Recovered {
         node: usize,
-        core: u8,
+        shard: u8,
         report: RecoveryReport,
     },
     /// A node refused to start; its process has ended.
     Refused {
         node: usize,
-        /// The core that cannot use its log.
-        core: u8,
+        /// The shard that cannot use its log.
+        shard: u8,
         error: String,
     },
     /// A node has read its logs and takes requests.

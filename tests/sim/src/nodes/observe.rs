@@ -1,4 +1,4 @@
-//! Reports the inputs and outputs of cores: as text to the watcher, and as bytes to the hash of a
+//! Reports the inputs and outputs of shards: as text to the watcher, and as bytes to the hash of a
 //! run. It also notes when a slot is in doubt while clients read it.
 
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::disk::describe;
 #[derive(Default)]
 pub(super) struct DoubtWatch {
     readers: usize,
-    /// The last turn in which a core had the slot in doubt.
+    /// The last turn in which a shard had the slot in doubt.
     doubted_at: Option<Duration>,
 }
 
@@ -45,7 +45,7 @@ impl World {
     pub(super) fn note_doubt(&mut self, at: Place) {
         for (slot, watch) in &mut self.doubts {
             let seat = self.hosts[usize::from(at.node)].seat(at);
-            if slot.core(self.setup.cores) == at.core
+            if slot.shard(self.setup.shards) == at.shard
                 && seat.is_some_and(|seat| seat.core.is_in_doubt(*slot))
             {
                 watch.doubted_at = Some(Duration::from_nanos(self.now));
@@ -53,11 +53,11 @@ impl World {
         }
     }
 
-    /// Counts it if a core has just given up a host that runs and is in its reach. It had given up
+    /// Counts it if a shard has just given up a host that runs and is in its reach. It had given up
     /// hosts so many times `before`.
     pub(super) fn count_given_up(&mut self, at: Place, before: u64) {
         let node = usize::from(at.node);
-        let peers = self.core(node, at.core).map(Core::peers);
+        let peers = self.core(node, at.shard).map(Core::peers);
         let Some(peers) = peers.filter(|it| it.given_up() > before) else {
             return;
         };
@@ -76,7 +76,7 @@ impl World {
     pub(super) fn observe_timeout(&mut self, to: Place) {
         if self.is_observed() {
             self.take(to, TIMEOUT, &[]);
-            self.note(usize::from(to.node), Some(to.core), || "timer");
+            self.note(usize::from(to.node), Some(to.shard), || "timer");
         }
     }
 
@@ -96,7 +96,7 @@ impl World {
         }
         let told = self.has_watcher().then(|| self.tell_input(input));
         if let Some(told) = told {
-            self.note(usize::from(to.node), Some(to.core), || told);
+            self.note(usize::from(to.node), Some(to.shard), || told);
         }
     }
 
@@ -132,13 +132,13 @@ impl World {
         );
         let told = (self.has_watcher() && !is_answer).then(|| self.tell_output(output));
         if let Some(told) = told {
-            self.note(usize::from(from.node), Some(from.core), || told);
+            self.note(usize::from(from.node), Some(from.shard), || told);
         }
     }
 
     fn take(&mut self, place: Place, tag: u64, bytes: &[u8]) {
-        let (node, core) = (u64::from(place.node), u64::from(place.core));
-        let tag = self.now ^ node << 48 ^ core << 56 ^ tag << 60;
+        let (node, shard) = (u64::from(place.node), u64::from(place.shard));
+        let tag = self.now ^ node << 48 ^ shard << 56 ^ tag << 60;
         if let Some(digest) = &mut self.digest {
             digest.take(tag, bytes);
         }
@@ -179,7 +179,7 @@ impl World {
                 format!("-> {to}: {}", Spoken(&self.setup.params, frames))
             }
             Effect::Reply { link, frames } => {
-                let to = self.net.link(LinkId::of_core(*link)).node(Side::Dialler);
+                let to = self.net.link(LinkId::of_shard(*link)).node(Side::Dialler);
                 format!("=> {to}: {}", Spoken(&self.setup.params, frames))
             }
             Effect::Disk(job) => format!("disk begins {}: {}", job.id.0, describe(&job.op)),

@@ -1,4 +1,4 @@
-//! The clients that do not wait for answers. Each opens a connection to a random core, and sends a
+//! The clients that do not wait for answers. Each opens a connection to a random shard, and sends a
 //! few requests on two new keys of one slot, which must take effect in their order. Half of them mostly
 //! read, while a rival writes the same keys. The keys are strings or hashes.
 //!
@@ -119,7 +119,7 @@ fn connect(run: &mut Run, node: usize, first: usize, any_step: fn(&mut Dice) -> 
         .map_or(number % 3 == 0, |it| it.pipeline.has_hashes);
     let connection = Connection {
         node,
-        core: u8::try_from(dice.below(setup.cores.into())).expect("few cores"),
+        shard: u8::try_from(dice.below(setup.shards.into())).expect("few shards"),
         number: if dice.one_in(5) && !has_hashes {
             number | NATIVE
         } else {
@@ -203,7 +203,7 @@ pub(super) fn finish(run: &mut Run) -> Result<(), String> {
     Ok(())
 }
 
-/// Gives the core the requests that need not wait, or reads the keys if all requests have ended.
+/// Gives the shard the requests that need not wait, or reads the keys if all requests have ended.
 fn advance(run: &mut Run, client: usize) {
     let it = &mut run.pipelines.clients[client];
     let is_open = !run.is_liveness && run.world.hosts[it.connection.node].boots == it.boot;

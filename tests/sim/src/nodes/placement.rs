@@ -50,30 +50,30 @@ impl Run {
 
     /// Waits until the hosts that should have a key have the same version of it. If one of them has
     /// forgotten its record, it takes an older one that lives longer at the next comparison.
-    pub(super) fn check_copies(&mut self, core: &[usize]) -> Result<(), String> {
-        self.await_copies(core, Self::find_difference, COMPARISON_INTERVALS)
+    pub(super) fn check_copies(&mut self, survivors: &[usize]) -> Result<(), String> {
+        self.await_copies(survivors, Self::find_difference, COMPARISON_INTERVALS)
     }
 
     /// Waits until the records of all hosts that should have a key also have the same end, and no
     /// other host has the key. That takes several comparisons.
-    pub(super) fn check_rest(&mut self, core: &[usize]) -> Result<(), String> {
-        let before = self.copies(core);
-        self.await_copies(core, Self::find_misplaced, REST_INTERVALS)?;
-        let after = self.copies(core);
+    pub(super) fn check_rest(&mut self, survivors: &[usize]) -> Result<(), String> {
+        let before = self.copies(survivors);
+        self.await_copies(survivors, Self::find_misplaced, REST_INTERVALS)?;
+        let after = self.copies(survivors);
         let has_less = |node: &usize| after.has_less(*node, &before);
         self.coverage
-            .hit_if(RarePath::CopyReleased, core.iter().any(has_less));
+            .hit_if(RarePath::CopyReleased, survivors.iter().any(has_less));
         Ok(())
     }
 
     fn await_copies(
         &mut self,
-        core: &[usize],
+        survivors: &[usize],
         find_fault: fn(&Self, &[usize]) -> Option<String>,
         intervals: u32,
     ) -> Result<(), String> {
         let bound = self.world.now() + COMPARE_INTERVAL * intervals;
-        while let Some(fault) = find_fault(self, core) {
+        while let Some(fault) = find_fault(self, survivors) {
             if self.world.now() >= bound {
                 return Err(fault);
             }
@@ -83,8 +83,8 @@ impl Run {
     }
 
     /// A key of which the hosts that should have it have different versions.
-    fn find_difference(&self, core: &[usize]) -> Option<String> {
-        let (copies, hosts_of) = (self.copies(core), self.world.placement());
+    fn find_difference(&self, survivors: &[usize]) -> Option<String> {
+        let (copies, hosts_of) = (self.copies(survivors), self.world.placement());
         copies.keys().into_iter().find_map(|key| {
             let version = |node: &usize| copies.entry(*node, &key).map(|entry| entry.version);
             let hosts = hosts_of(key.slot());
@@ -95,8 +95,8 @@ impl Run {
     }
 
     /// A record with a wrong end, or one on a host that should not have it.
-    fn find_misplaced(&self, core: &[usize]) -> Option<String> {
-        let (copies, hosts_of) = (self.copies(core), self.world.placement());
+    fn find_misplaced(&self, survivors: &[usize]) -> Option<String> {
+        let (copies, hosts_of) = (self.copies(survivors), self.world.placement());
         copies.keys().into_iter().find_map(|key| {
             let hosts = hosts_of(key.slot());
             let entry = |node: &usize| copies.entry(*node, &key);
@@ -104,23 +104,24 @@ impl Run {
             // While fewer hosts have a copy than should, no copy is removed.
             let has_enough = hosts.len() == self.swarm.setup.copies;
             let is_surplus = |node: &usize| entry(node).is_some() && !hosts.contains(node);
-            let is_well = is_equal && !(has_enough && core.iter().any(is_surplus));
+            let is_well = is_equal && !(has_enough && survivors.iter().any(is_surplus));
             (!is_well).then(|| {
-                let found: Vec<_> = core.iter().map(|node| (node, entry(node))).collect();
+                let found: Vec<_> = survivors.iter().map(|node| (node, entry(node))).collect();
                 format!("only {hosts:?} should have {key:?}, and the same: {found:?}")
             })
         })
     }
 
     /// Notes whether a host got records of which a lost host had a copy.
-    pub(super) fn note_repair(&mut self, core: &[usize], before: &Copies) {
-        let lost = (0..self.nodes.len()).filter(|node| !core.contains(node));
-        let lost = lost.flat_map(|node| (0..self.swarm.setup.cores).map(move |core| (node, core)));
-        let lost = lost.filter_map(|(node, core)| self.world.last_core(node, core));
+    pub(super) fn note_repair(&mut self, survivors: &[usize], before: &Copies) {
+        let lost = (0..self.nodes.len()).filter(|node| !survivors.contains(node));
+        let lost =
+            lost.flat_map(|node| (0..self.swarm.setup.shards).map(move |shard| (node, shard)));
+        let lost = lost.filter_map(|(node, shard)| self.world.last_core(node, shard));
         let lost: BTreeSet<Key> = lost
             .flat_map(|core| held_in(core.shard().store()).into_keys())
             .collect();
-        let after = self.copies(core);
+        let after = self.copies(survivors);
         let has_new = |node: &usize| {
             let (had, now) = (before.lasting.get(node), after.lasting.get(node));
             had.zip(now).is_some_and(|(had, now)| {
@@ -128,7 +129,7 @@ impl Run {
                 new.any(|key| lost.contains(key))
             })
         };
-        let is_repaired = core.iter().any(has_new);
+        let is_repaired = survivors.iter().any(has_new);
         self.coverage.hit_if(RarePath::CopyReplaced, is_repaired);
     }
 }

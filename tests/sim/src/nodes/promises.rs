@@ -74,7 +74,7 @@ impl Promises {
         self.ahead_ms.0.abs_diff(self.ahead_ms.1) <= SKEW_MS_MAX
     }
 
-    fn note_core(&mut self, core: &Core) {
+    fn note_shard(&mut self, core: &Core) {
         let report = core.doubt_report();
         self.has_presumed |= report.presumed > 0;
         self.has_given_up |= report.given_up > 0;
@@ -86,8 +86,8 @@ impl Run {
     /// that its settings do not allow.
     pub(super) fn promised(&mut self) -> Result<Rule, String> {
         self.world
-            .cores()
-            .for_each(|core| self.promises.note_core(core));
+            .shards()
+            .for_each(|shard| self.promises.note_shard(shard));
         let (promises, rules) = (&self.promises, self.swarm.setup.doubt);
         self.coverage
             .hit_if(RarePath::SlotPresumed, promises.has_presumed);
@@ -158,8 +158,8 @@ impl Run {
 
     /// Keeps the counts of a process that has ended, and looks for the exception from durability.
     pub(super) fn note_end(&mut self, node: usize) {
-        for core in self.world.hosts[node].last.iter().flatten() {
-            self.promises.note_core(core);
+        for shard in self.world.hosts[node].last.iter().flatten() {
+            self.promises.note_shard(shard);
         }
         for account in 0..self.ledger.accounts.len() {
             if self.is_on_its_way(account, node) {
@@ -174,16 +174,16 @@ impl Run {
         let written_at = self.ledger.written_at(account, now);
         let account = &self.ledger.accounts[account];
         let key = name(account.key);
-        let core = key.slot().core(self.swarm.setup.cores);
+        let shard = key.slot().shard(self.swarm.setup.shards);
         let version = |core: &Core| core.shard().store().record(&key).map(|it| it.version);
-        let last = self.world.last_core(ended, core).and_then(version);
+        let last = self.world.last_core(ended, shard).and_then(version);
         let may_be_deleted = account.kind == Kind::Lock && !self.keeps_tombstones();
         let (mut lags, mut is_kept) = (false, false);
         for node in 0..self.nodes.len() {
             let Some(process) = &self.world.hosts[node].process else {
                 continue;
             };
-            let own = version(&process.seats[usize::from(core)].core);
+            let own = version(&process.seats[usize::from(shard)].core);
             let since = Duration::from_nanos(process.since);
             lags |= own < last && (own.is_some() || may_be_deleted) && since < written_at;
             is_kept |= own >= last && (process.boot == 1 || since + RETURN_MAX < now);
@@ -236,7 +236,7 @@ impl Run {
             Memberships::Begun(before) if faults > before => {
                 self.promises.memberships = Memberships::Disturbed;
             }
-            Memberships::Begun(_) if self.world.cores().all(is_upgraded) && self.is_sound() => {
+            Memberships::Begun(_) if self.world.shards().all(is_upgraded) && self.is_sound() => {
                 let has =
                     |node, key| self.owns(node, key) && self.held(node).contains_key(&name(key));
                 let is_there = |key| (0..self.nodes.len()).any(|node| has(node, key));
@@ -259,7 +259,7 @@ impl Run {
         };
         nodes.clone().all(answers)
             && world
-                .cores()
+                .shards()
                 .all(|core| core.copies_report().incomplete() == 0)
             && self.are_in_sync()
             && self.is_ideal()
@@ -268,7 +268,7 @@ impl Run {
     /// Describes the record of a key on each host, one host a line.
     pub(super) fn shown_key(&self, key: usize) -> String {
         let key = name(key);
-        let number = key.slot().core(self.swarm.setup.cores);
+        let number = key.slot().shard(self.swarm.setup.shards);
         let line = |node: usize| {
             let (state, running) = (self.world.state(node), self.world.core(node, number));
             let running = running.filter(|_| state != NodeState::Recovering);
@@ -283,7 +283,7 @@ impl Run {
                 let value = it.value.map_or("deleted".into(), String::from_utf8_lossy);
                 format!("{value} as {}", it.version)
             });
-            format!("    core {node}.{number} ({state:?}{role}): {record}\n")
+            format!("    shard {node}.{number} ({state:?}{role}): {record}\n")
         };
         (0..self.nodes.len()).map(line).collect()
     }

@@ -62,7 +62,7 @@ fn await_none(
 fn find_unsynced(world: &World) -> Option<Finding> {
     let mut served = 0;
     for node in running(world) {
-        for core in (0..world.setup().cores).filter_map(|core| world.core(node, core)) {
+        for core in (0..world.setup().shards).filter_map(|shard| world.core(node, shard)) {
             let report = core.copies_report();
             if world.state(node) != NodeState::Serving || !core.is_member() {
                 return Some((format!("node {node} is no member"), None));
@@ -87,7 +87,7 @@ fn find_surplus(world: &World) -> Option<Finding> {
         if hosts.len() < world.setup().copies {
             return None;
         }
-        let shard = |node: usize| core_of(world, node, slot).map(Core::shard);
+        let shard = |node: usize| shard_of(world, node, slot).map(Core::shard);
         let has_records = |node: usize| shard(node).is_some_and(|it| it.store().has_records(slot));
         let membership = shard(hosts[0])?.hard_state(slot).membership.iter();
         let mut voters = membership.flat_map(|it| it.group.iter().map(Setup::node_of));
@@ -103,7 +103,7 @@ fn find_surplus(world: &World) -> Option<Finding> {
 fn shown_slot(world: &World, slot: Slot) -> String {
     let mut text = format!("    {slot:?} belongs to {:?}\n", world.placement()(slot));
     for node in running(world) {
-        if let Some(core) = core_of(world, node, slot) {
+        if let Some(core) = shard_of(world, node, slot) {
             let (shard, state) = (core.shard(), core.replica().share(slot));
             let (hard_state, rank) = (shard.hard_state(slot), shard.rank(slot));
             let _ = writeln!(text, "    node {node}: {hard_state:?}, {rank:?}, {state:?}");
@@ -112,8 +112,8 @@ fn shown_slot(world: &World, slot: Slot) -> String {
     text
 }
 
-fn core_of(world: &World, node: usize, slot: Slot) -> Option<&Core> {
-    world.core(node, slot.core(world.setup().cores))
+fn shard_of(world: &World, node: usize, slot: Slot) -> Option<&Core> {
+    world.core(node, slot.shard(world.setup().shards))
 }
 
 fn running(world: &World) -> impl Iterator<Item = usize> {

@@ -56,7 +56,7 @@ impl World {
             return;
         }
         while let Some(event) = self.seat(to).and_then(|it| it.core.poll_room_event()) {
-            self.note(to.node.into(), Some(to.core), || format!("{event:?}"));
+            self.note(to.node.into(), Some(to.shard), || format!("{event:?}"));
             let ticket = ticket_of(event.asker());
             self.end_grant(to, ticket);
             if let RoomEvent::Demand(demand) = event {

@@ -62,7 +62,7 @@ pub struct Outcome {
     pub events: u64,
     /// Simulated time.
     pub simulated: Duration,
-    /// The hash of all inputs and outputs of the cores, if it was requested.
+    /// The hash of all inputs and outputs of the shards, if it was requested.
     pub hash: Option<u64>,
 }
 
@@ -124,7 +124,7 @@ pub(super) struct NodeBook {
     /// The logs were at rest when the process ended. They attest their last batches then, so that
     /// recovery can tell a wrong bit from a torn tail.
     pub(super) was_at_rest: bool,
-    /// The cores that have dropped writes or tombstones since the node got its disks.
+    /// The shards that have dropped writes or tombstones since the node got its disks.
     pub(super) dropped: BTreeSet<u8>,
     /// The disks have had faults since the process started.
     pub(super) had_disk_faults: bool,
@@ -478,7 +478,7 @@ impl Run {
                 Ok(())
             }
             NodeEvent::Serving { node } => self.served(node),
-            NodeEvent::Refused { node, core, error } => self.refused(node, core, &error),
+            NodeEvent::Refused { node, shard, error } => self.refused(node, shard, &error),
             NodeEvent::Stopped { node, gracefully } => {
                 let path = if gracefully {
                     RarePath::LeftInOrder
@@ -548,23 +548,23 @@ impl Run {
             })
         };
         let mut lost = 0;
-        for core in 0..self.swarm.setup.cores {
+        for shard in 0..self.swarm.setup.shards {
             let (last, new) = (
-                self.world.last_core(node, core),
-                self.world.core(node, core),
+                self.world.last_core(node, shard),
+                self.world.core(node, shard),
             );
             let has_dropped =
-                self.nodes[node].dropped.contains(&core) || new.is_some_and(dropped_any);
+                self.nodes[node].dropped.contains(&shard) || new.is_some_and(dropped_any);
             // The process may have ended before the next look at it.
             let dropped_writes = last.map_or(0, |it| it.shard().counters().dropped_writes);
             self.coverage
                 .hit_if(RarePath::WritesDropped, dropped_writes > 0);
-            let log = self.world.log(node, core);
+            let log = self.world.log(node, shard);
             if let Some((files, config)) = log.filter(|_| !has_dropped) {
                 let is_long = files.files().len() >= 3;
                 self.coverage.hit_if(RarePath::OrderChecked, is_long);
                 check_order(&files, config, excuse.latest_ms)
-                    .map_err(|why| format!("log {core} of node {node}: {why}"))?;
+                    .map_err(|why| format!("log {shard} of node {node}: {why}"))?;
             }
             if let (Some(last), Some(new)) = (last, new) {
                 let held = |core: &Core| held_in(core.shard().store());
@@ -583,7 +583,7 @@ impl Run {
                     None => !is_mirroring(key),
                 });
                 let checked = excuse.check(&last, &new, greatest, may_return, is_hidden);
-                lost += checked.map_err(|why| format!("core {core} of node {node}: {why}"))?;
+                lost += checked.map_err(|why| format!("shard {shard} of node {node}: {why}"))?;
             }
         }
         self.history.tally.lost_weakly += lost;
@@ -609,14 +609,14 @@ impl Run {
 
     /// A node has refused to start. With damaged records that is right, and the node gets new
     /// disks. After disk faults it may try again. Otherwise it is an error.
-    fn refused(&mut self, node: usize, core: u8, error: &str) -> Result<(), String> {
+    fn refused(&mut self, node: usize, shard: u8, error: &str) -> Result<(), String> {
         let book = &self.nodes[node];
         if book.is_damaged {
             self.coverage.hit(RarePath::DamageRefused);
             self.lose_disks(node);
         } else if !book.had_disk_faults {
             return Err(format!(
-                "core {core} of node {node} refuses to start: {error}"
+                "shard {shard} of node {node} refuses to start: {error}"
             ));
         }
         self.ended(node);
@@ -629,9 +629,9 @@ impl Run {
     pub(super) fn ended(&mut self, node: usize) {
         self.note_end(node);
         self.clients.forget(node, &mut self.history);
-        let last = |core: &u8| self.world.last_core(node, *core);
+        let last = |shard: &u8| self.world.last_core(node, *shard);
         let dropped =
-            (0..self.swarm.setup.cores).filter(|core| last(core).is_some_and(dropped_any));
+            (0..self.swarm.setup.shards).filter(|shard| last(shard).is_some_and(dropped_any));
         let book = &mut self.nodes[node];
         book.dropped.extend(dropped);
         book.founds = false;
@@ -655,9 +655,9 @@ impl Run {
 
     /// All records of a node, tombstones included.
     pub(super) fn held(&self, node: usize) -> Held {
-        let cores = 0..self.swarm.setup.cores;
-        let cores = cores.filter_map(|core| self.world.core(node, core));
-        cores
+        let shards = 0..self.swarm.setup.shards;
+        let shards = shards.filter_map(|shard| self.world.core(node, shard));
+        shards
             .flat_map(|core| held_in(core.shard().store()))
             .collect()
     }
@@ -666,8 +666,8 @@ impl Run {
     pub(super) fn records(&self, node: usize) -> BTreeMap<Key, Found> {
         let wall_ms = self.world.clocks(node).wall_ms;
         let mut records = BTreeMap::new();
-        for core in 0..self.swarm.setup.cores {
-            let Some(core) = self.world.core(node, core) else {
+        for shard in 0..self.swarm.setup.shards {
+            let Some(core) = self.world.core(node, shard) else {
                 continue;
             };
             records.extend(values_in(core.shard().store(), wall_ms));
@@ -695,7 +695,7 @@ impl Run {
     }
 }
 
-/// Whether an older record of a key may have come back: the core has dropped writes that failed, or
+/// Whether an older record of a key may have come back: the shard has dropped writes that failed, or
 /// tombstones for which there was no memory.
 fn dropped_any(core: &Core) -> bool {
     let shard = core.shard();

@@ -1,5 +1,5 @@
 //! The setup of a world: the production configuration of its nodes, and the speed of its network,
-//! disks and cores without faults.
+//! disks and shards without faults.
 
 use std::time::Duration;
 
@@ -24,8 +24,8 @@ pub struct Setup {
     pub seed: u64,
     /// Number of hosts, each with one node.
     pub nodes: usize,
-    /// Cores per node.
-    pub cores: u8,
+    /// Shards per node.
+    pub shards: u8,
     /// The parameters that all members of the ring share.
     pub params: RingParams,
     /// The number of hosts that have a copy of each key.
@@ -57,12 +57,12 @@ pub struct Setup {
     pub kademlia: Option<KademliaConfig>,
     /// The settings of the logs; `None` keeps all records in memory only.
     pub log: Option<LogSetup>,
-    /// Most bytes of records per core.
+    /// Most bytes of records per shard.
     pub memory_max: u64,
     pub eviction: Eviction,
     /// Longest time a client waits for an answer.
     pub request_deadline: Duration,
-    /// Most operations in progress per core.
+    /// Most operations in progress per shard.
     pub operations_max: usize,
     /// Most bytes of values in these operations.
     pub operations_bytes_max: usize,
@@ -70,11 +70,11 @@ pub struct Setup {
     pub path: Path,
     /// The speed of the disks.
     pub disk: DiskMood,
-    /// Shortest and longest turn of a core. The core handles no other input meanwhile.
+    /// Shortest and longest turn of a shard. The shard handles no other input meanwhile.
     pub turn: (Duration, Duration),
-    /// Longest delay of a message between two cores of a node.
+    /// Longest delay of a message between two shards of a node.
     pub mail: Duration,
-    /// Number of frames of a link that a core handles before its outputs are carried out.
+    /// Number of frames of a link that a shard handles before its outputs are carried out.
     pub frames_per_batch: usize,
 }
 
@@ -90,13 +90,13 @@ pub struct LogSetup {
 }
 
 impl Setup {
-    /// Nodes of two cores with logs that sync before they answer.
+    /// Nodes of two shards with logs that sync before they answer.
     #[must_use]
     pub fn new(seed: u64, nodes: usize) -> Self {
         Self {
             seed,
             nodes,
-            cores: 2,
+            shards: 2,
             params: RingParams {
                 ring: "sim".into(),
                 successors: 4,
@@ -155,11 +155,11 @@ impl Setup {
         Zone::parse(&zone).expect("a letter and a number")
     }
 
-    /// The configuration of a core, as `runtime` builds it.
-    pub(super) fn core(
+    /// The configuration of a shard, as `runtime` builds it.
+    pub(super) fn shard(
         &self,
         name: &NodeName,
-        core: u8,
+        shard: u8,
         bootstrap: Vec<NodeName>,
         seed: u64,
     ) -> CoreConfig {
@@ -167,8 +167,8 @@ impl Setup {
         let peer = Peer::derive(&params, name, 0).expect("a ring allows one virtual node");
         let node = peer.id().high();
         CoreConfig {
-            core,
-            cores: self.cores,
+            shard,
+            shards: self.shards,
             params: params.clone(),
             name: name.clone(),
             virtual_nodes: self.virtual_nodes,
@@ -181,7 +181,7 @@ impl Setup {
                 cluster_port: 0,
             },
             router: RouterConfig::new(params.clone(), name.clone()),
-            shard: ShardConfig {
+            store: ShardConfig {
                 memory_max: self.memory_max,
                 tombstone_age_ms: self.tombstone_age_ms,
                 seed,
@@ -199,7 +199,7 @@ impl Setup {
             slots: self.slots.clone(),
             log: self.log.map(|log| LogConfig {
                 node,
-                shard: u16::from(core),
+                shard: u16::from(shard),
                 segment_bytes: log.segment_bytes,
                 sync: log.sync,
                 space_percent: log.space_percent,

@@ -1,4 +1,4 @@
-//! The fault of a single core whose thread stands still, and the watch that the other cores keep as
+//! The fault of a single shard whose thread stands still, and the watch that the other shards keep as
 //! in `node/runtime/src/shell/pulses.rs`. To save events, they watch only during this fault.
 
 use engine::standstill::StandstillWatch;
@@ -8,7 +8,7 @@ use super::net::nanos;
 use super::tally::FaultKind;
 use super::world::{Event, World};
 
-/// The thread of a core.
+/// The thread of a shard.
 #[derive(Default)]
 pub(super) struct Thread {
     /// Whether the fault has hit it.
@@ -26,37 +26,37 @@ impl Thread {
 }
 
 impl World {
-    /// Stops the thread of one core. Returns `false` unless the node serves.
-    pub(super) fn stop_thread(&mut self, node: usize, core: u8) -> bool {
+    /// Stops the thread of one shard. Returns `false` unless the node serves.
+    pub(super) fn stop_thread(&mut self, node: usize, shard: u8) -> bool {
         let (now, reach_timeout) = (self.clocks(node).mono, self.setup.reach_timeout);
         let process = self.hosts[node].process.as_mut();
         let Some(process) = process.filter(|it| it.stage == Stage::Serving) else {
             return false;
         };
-        let thread = &mut process.seats[usize::from(core)].thread;
+        let thread = &mut process.seats[usize::from(shard)].thread;
         thread.is_still = true;
         thread.blocked_at.get_or_insert(self.now);
-        for (seat, core) in process.seats.iter_mut().zip(0..) {
+        for (seat, shard) in process.seats.iter_mut().zip(0..) {
             if seat.thread.watch.is_none() {
                 seat.thread.watch = Some(StandstillWatch::new(
-                    self.setup.cores.into(),
+                    self.setup.shards.into(),
                     reach_timeout,
                     now,
                 ));
-                let to = Place::new(node, core, process.boot);
+                let to = Place::new(node, shard, process.boot);
                 let at = self.now + self.dice.below(nanos(reach_timeout));
                 self.agenda.plan(at, Event::Pulse { to });
             }
         }
         self.tally.count(FaultKind::Pause);
-        self.note(node, Some(core), || "stands still");
+        self.note(node, Some(shard), || "stands still");
         true
     }
 
     /// Lets the stopped threads of a node run again. The others have to notice that themselves.
     pub(super) fn resume_threads(&mut self, node: usize) {
-        for core in 0..self.setup.cores {
-            let to = Place::new(node, core, self.hosts[node].boots);
+        for shard in 0..self.setup.shards {
+            let to = Place::new(node, shard, self.hosts[node].boots);
             if let Some(seat) = self.seat(to).filter(|it| it.thread.is_still) {
                 seat.thread.is_still = false;
                 seat.thread.pulse += 1;
@@ -65,7 +65,7 @@ impl World {
         }
     }
 
-    /// Lets a core advance its pulse, and look at those of the others.
+    /// Lets a shard advance its pulse, and look at those of the others.
     pub(super) fn take_pulses(&mut self, to: Place) {
         let node = usize::from(to.node);
         let (now, has_ended) = (self.clocks(node).mono, !self.is_paused(node));
@@ -74,7 +74,7 @@ impl World {
             return;
         };
         let pulses = Vec::from_iter(process.seats.iter().map(|it| it.thread.pulse));
-        let seat = &mut process.seats[usize::from(to.core)];
+        let seat = &mut process.seats[usize::from(to.shard)];
         let thread = &mut seat.thread;
         let Some(mut watch) = thread.watch.take().filter(|_| !has_ended) else {
             return;
@@ -91,7 +91,11 @@ impl World {
             self.unblock(to);
         } else if runs && !thread.is_blocked() {
             thread.blocked_at = Some(self.now);
-            self.note(node, Some(to.core), || "waits for a core that stands still");
+            self.note(
+                node,
+                Some(to.shard),
+                || "waits for a shard that stands still",
+            );
         }
     }
 
@@ -101,7 +105,7 @@ impl World {
             && let Some(since) = seat.thread.blocked_at.take()
         {
             seat.slept += now - since;
-            self.note(usize::from(to.node), Some(to.core), || "runs again");
+            self.note(usize::from(to.node), Some(to.shard), || "runs again");
             self.wake(to);
         }
     }

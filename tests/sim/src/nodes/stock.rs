@@ -302,11 +302,11 @@ pub(super) fn await_in_sync(world: &mut World, event: &str) -> Result<(), String
             }
         }
         let (mut served, mut lacking) = (0, 0);
-        for report in world.cores().map(Core::copies_report) {
+        for report in world.shards().map(Core::copies_report) {
             served += report.served;
             lacking += report.incomplete() + report.unserved;
         }
-        let has_all = world.cores().all(Core::is_member);
+        let has_all = world.shards().all(Core::is_member);
         missing = lacking + served.abs_diff(world.setup().slots.len() as u64);
         if has_all && missing == 0 {
             return Ok(());

@@ -85,9 +85,9 @@ pub enum Act {
     Wipe,
     /// Make a node leave the ring.
     Leave,
-    /// Pause a process, or the thread of one of its cores, for a while.
+    /// Pause a process, or the thread of one of its shards, for a while.
     Pause,
-    /// Stall the cores of a node, and delay the messages between them, for a while.
+    /// Stall the shards of a node, and delay the messages between them, for a while.
     Stall,
     /// Cut a set of hosts off from the others, in one or both directions.
     Partition,
@@ -283,11 +283,11 @@ fn setup(seed: u64, profile: Profile, dice: &mut Dice) -> Setup {
     };
     let is_log = profile == Profile::Log;
     let mut setup = Setup::new(seed, nodes);
-    let one_core_in = if is_log { 4 } else { 2 };
-    setup.cores = if dice.below(one_core_in) > 0 {
+    let one_shard_in = if is_log { 4 } else { 2 };
+    setup.shards = if dice.below(one_shard_in) > 0 {
         1
     } else {
-        u8::try_from(2 + dice.below(3)).expect("few cores")
+        u8::try_from(2 + dice.below(3)).expect("few shards")
     };
     let successors = u8::try_from(2 + dice.below(3)).expect("few successors");
     // The proof needs one member more than a list has entries. With lists of at most 3, it still

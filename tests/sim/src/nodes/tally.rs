@@ -23,7 +23,7 @@ pub enum FaultKind {
     Reordered,
     /// A process or one of its threads was paused for a while (SIGSTOP).
     Pause,
-    /// A core did not get the CPU for a while.
+    /// A shard did not get the CPU for a while.
     Stall,
     /// A process was killed (SIGKILL).
     Kill,
@@ -61,9 +61,9 @@ pub enum FaultKind {
     SkewBeyond,
     /// A wall clock was set back.
     ClockBack,
-    /// A message between two cores of a node was slow.
+    /// A message between two shards of a node was slow.
     SlowMail,
-    /// A message between two cores overtook an earlier one from a third core.
+    /// A message between two shards overtook an earlier one from a third shard.
     ReorderedMail,
     /// A host could not dial another one, which could dial it.
     OneWayLink,

@@ -75,9 +75,9 @@ fn answer(world: &mut World, ticket: Ticket) -> Option<Answer<Vec<u8>>> {
 }
 
 fn ask(world: &mut World, node: usize, request: Request<Vec<u8>>) -> Answer<Vec<u8>> {
-    let core = request.key.as_bytes()[0] % 2;
+    let shard = request.key.as_bytes()[0] % 2;
     let ticket = world
-        .ask(node, core, Asked::Key(request))
+        .ask(node, shard, Asked::Key(request))
         .expect("the node serves");
     answer(world, ticket).expect("requests end by their deadline")
 }
@@ -192,9 +192,9 @@ fn nodes_come_and_go_in_every_way() {
 /// The records that all nodes have sent as copies, and those that one node has.
 fn moved_and_held(world: &World, node: usize) -> (u64, u64) {
     let nodes = 0..world.setup().nodes;
-    let cores = nodes.flat_map(|node| (0..2).filter_map(move |core| world.core(node, core)));
-    let moved = cores.map(|core| core.counters().copied_records).sum();
-    let own = (0..2).filter_map(|core| world.core(node, core));
+    let shards = nodes.flat_map(|node| (0..2).filter_map(move |shard| world.core(node, shard)));
+    let moved = shards.map(|core| core.counters().copied_records).sum();
+    let own = (0..2).filter_map(|shard| world.core(node, shard));
     (moved, own.map(|core| core.shard().store().len()).sum())
 }
 

@@ -1,5 +1,5 @@
-//! One turn of a core, as `runtime` runs it: the core handles its timer and its inputs, its
-//! outputs are carried out, and the next timer is set. A core that is busy or paused takes its turn
+//! One turn of a shard, as `runtime` runs it: the shard handles its timer and its inputs, its
+//! outputs are carried out, and the next timer is set. A shard that is busy or paused takes its turn
 //! later.
 
 use std::mem;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use engine::core::effect::Effect;
 use engine::core::mail::Parcel;
-use engine::core::{Core, CoreRenewal};
+use engine::core::{Core, ShardRenewal};
 use proto::codec::frames;
 use proto::copy_rules::CopyRules;
 use proto::features;
@@ -30,21 +30,21 @@ use super::tally::FaultKind;
 use super::world::{Event, World};
 
 impl World {
-    /// Puts an input into a core's inbox. If the core is free, it handles the input at once.
+    /// Puts an input into a shard's inbox. If the shard is free, it handles the input at once.
     pub(super) fn deliver(&mut self, to: Place, input: Input) {
         let Some(seat) = self.seat(to) else { return };
         seat.inbox.push(input);
         self.wake(to);
     }
 
-    /// Puts an input into a core's inbox for a later turn.
+    /// Puts an input into a shard's inbox for a later turn.
     pub(super) fn deliver_later(&mut self, to: Place, input: Input) {
         let Some(seat) = self.seat(to) else { return };
         seat.inbox.push(input);
         self.plan_turn(to);
     }
 
-    /// Runs a core's turn now, or plans it for the time when the core is free.
+    /// Runs a shard's turn now, or plans it for the time when the shard is free.
     pub(super) fn wake(&mut self, to: Place) {
         let now = self.now;
         let Some(seat) = self.seat(to) else { return };
@@ -93,7 +93,7 @@ impl World {
         if host.seat(to).is_none() {
             return;
         }
-        let drive = &mut host.drives[usize::from(to.core)];
+        let drive = &mut host.drives[usize::from(to.shard)];
         if let Some(done) = drive.complete(number, host.mood.is_stuck, &mut self.tally) {
             self.deliver(to, Input::Disk(done));
         }
@@ -165,7 +165,7 @@ impl World {
         self.look_after(to);
     }
 
-    /// Carries out the outputs of a core.
+    /// Carries out the outputs of a shard.
     fn settle(&mut self, to: Place, poll: fn(&mut Core) -> Option<Effect>) {
         while let Some(output) = self.seat(to).and_then(|seat| poll(&mut seat.core)) {
             self.observe_output(to, &output);
@@ -180,9 +180,9 @@ impl World {
             Effect::Reply { link, frames } if link >= CLIENT_LINKS => {
                 self.reply_to_client(from, &frames);
             }
-            Effect::Reply { link, frames } => self.reply(from, LinkId::of_core(link), frames),
+            Effect::Reply { link, frames } => self.reply(from, LinkId::of_shard(link), frames),
             Effect::Close { link, reason } => {
-                self.refuse(LinkId::of_core(link), Side::Acceptor, reason);
+                self.refuse(LinkId::of_shard(link), Side::Acceptor, reason);
             }
             Effect::Answers(answers) => answers.each(|ticket, answer| {
                 self.answer_client(from, ticket, answer.into_owned());
@@ -240,7 +240,7 @@ impl World {
         }
     }
 
-    /// Tells a core the features and the zone of its peer at one side of a link.
+    /// Tells a shard the features and the zone of its peer at one side of a link.
     fn meet(&mut self, to: Place, link: LinkId, peer: Side, now: Now) {
         let is_dialled = peer == Side::Acceptor;
         let peer = self.names[self.net.link(link).node(peer)].clone();
@@ -252,14 +252,14 @@ impl World {
             },
             name: peer,
             params: self.setup.params.clone(),
-            features: features::of_node(self.setup.cores),
+            features: features::of_node(self.setup.shards),
         };
         if let Some(seat) = self.seat(to) {
             seat.core.handle_hello(&hello, is_dialled, now);
         }
     }
 
-    /// Handles the inputs that concern the core itself and not its links.
+    /// Handles the inputs that concern the shard itself and not its links.
     fn hand_core(&mut self, to: Place, input: Input, now: Now) {
         let is_disk_full = self.hosts[usize::from(to.node)].mood.is_full;
         let Some(seat) = self.seat(to) else { return };
@@ -289,14 +289,14 @@ impl World {
         }
     }
 
-    /// Gives a core the frames that `sender` has sent: requests if the sender dialled the link,
+    /// Gives a shard the frames that `sender` has sent: requests if the sender dialled the link,
     /// answers if it accepted the link.
     fn hand_frames(&mut self, to: Place, link: LinkId, sender: Side, bytes: &[u8], now: Now) {
         let peer = self.names[self.net.link(link).node(sender)].clone();
         let batch = self.setup.frames_per_batch;
         self.work.count_received(bytes);
         for (index, frame) in frames(bytes).enumerate() {
-            let frame = frame.expect("cores send complete frames");
+            let frame = frame.expect("shards send complete frames");
             if index > 0 && index % batch == 0 {
                 self.settle(to, Core::poll_decided_effect);
             }
@@ -345,7 +345,7 @@ impl World {
             return;
         };
         let since = process.since;
-        let seat = &mut process.seats[usize::from(to.core)];
+        let seat = &mut process.seats[usize::from(to.shard)];
         let Some(due) = seat.core.poll_timeout() else {
             return;
         };
@@ -392,7 +392,7 @@ impl World {
         let last = &mut seat.mail_at[usize::from(to)];
         *last = (sent_at + delay).max(*last);
         let at = *last;
-        let place = Place { core: to, ..from };
+        let place = Place { shard: to, ..from };
         let event = Event::Mail {
             to: place,
             sent_at,
@@ -409,7 +409,7 @@ impl World {
                 .set_aside
                 .extend(records.iter().map(|it| (it.entry.key, it.entry.version)));
             let records = records.len() as u64;
-            self.note(node, Some(from.core), || {
+            self.note(node, Some(from.shard), || {
                 format!("sets {records} records aside")
             });
             self.node_events
@@ -417,10 +417,10 @@ impl World {
         }
     }
 
-    /// Gives a core the memory limit that its host has now.
+    /// Gives a shard the memory limit that its host has now.
     fn renew(&mut self, to: Place) {
         let host = &mut self.hosts[usize::from(to.node)];
-        let renewal = CoreRenewal {
+        let renewal = ShardRenewal {
             memory_max: if host.is_memory_full {
                 FULL_MEMORY_MAX
             } else {
@@ -436,7 +436,7 @@ impl World {
 
     fn begin_job(&mut self, from: Place, job: DiskJob) {
         let host = &mut self.hosts[usize::from(from.node)];
-        let drive = &mut host.drives[usize::from(from.core)];
+        let drive = &mut host.drives[usize::from(from.shard)];
         let mood = DiskMood {
             is_full: host.mood.is_full || host.capacity.is_some_and(|it| drive.exceeds(it, &job)),
             ..host.mood
@@ -447,7 +447,7 @@ impl World {
         self.agenda.plan(begin + time, event);
     }
 
-    /// Checks whether this turn has ended the recovery of a core's log.
+    /// Checks whether this turn has ended the recovery of a shard's log.
     fn look_after(&mut self, to: Place) {
         let Some(process) = &self.hosts[usize::from(to.node)].process else {
             return;
@@ -455,7 +455,7 @@ impl World {
         if process.stage != Stage::Recovering {
             return;
         }
-        let shard = process.seats[usize::from(to.core)].core.shard();
+        let shard = process.seats[usize::from(to.shard)].core.shard();
         match shard.phase() {
             Phase::Recovering(_) => {}
             Phase::Failed(error) => {

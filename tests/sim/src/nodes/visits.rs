@@ -1,4 +1,4 @@
-//! Lends a core between its turns to the other cores of its node, as `runtime` does. Its stories show the
+//! Lends a shard between its turns to the other shards of its node, as `runtime` does. Its stories show the
 //! wrong reads that a visit could cause: `sim planted` runs them with the shortcuts that allow these.
 
 use std::time::Duration;
@@ -26,8 +26,8 @@ impl World {
         let process = host.process.as_mut().expect("the visitor runs");
         let seats = process
             .seats
-            .get_disjoint_mut([from.core, to].map(usize::from));
-        let [visitor, owner] = seats.expect("a core mails to another one");
+            .get_disjoint_mut([from.shard, to].map(usize::from));
+        let [visitor, owner] = seats.expect("a shard mails to another one");
         // Another visitor may have the lock.
         let Some(visit) = Visit::of(&visitor.core, parcel).filter(|_| !self.visit_dice.one_in(4))
         else {
@@ -37,7 +37,7 @@ impl World {
         let Some(since) = owner.lent_since.filter(|_| is_free) else {
             return false;
         };
-        // A simulated core reads the wall clock for each input, so its reading has to lead to the present time.
+        // A simulated shard reads the wall clock for each input, so its reading has to lead to the present time.
         let reading = Now {
             mono: since,
             wall_ms: wall_ms - (mono - since).as_millis() as u64,
@@ -47,8 +47,8 @@ impl World {
                 .core
                 .visit(&mut owner.core, visit, parcel, VisitTime { reading, mono });
         if is_served {
-            self.note(from.node.into(), Some(from.core), || {
-                format!("visits core {to}")
+            self.note(from.node.into(), Some(from.shard), || {
+                format!("visits shard {to}")
             });
         }
         is_served
@@ -59,11 +59,11 @@ pub const STORIES: [(Shortcut, fn() -> Outcome); 4] = [
     (Shortcut::VisitOvertakesMail, a_read_sees_its_mailed_write),
     (
         Shortcut::VisitByOldClock,
-        a_value_expires_while_its_core_sleeps,
+        a_value_expires_while_its_shard_sleeps,
     ),
     (
         Shortcut::VisitSkipsPause,
-        a_replaced_core_is_not_visited_after_its_pause,
+        a_replaced_shard_is_not_visited_after_its_pause,
     ),
     (
         Shortcut::QueryChecksFirstKey,
@@ -86,20 +86,20 @@ fn a_read_sees_its_mailed_write() -> Outcome {
     })
 }
 
-fn a_value_expires_while_its_core_sleeps() -> Outcome {
+fn a_value_expires_while_its_shard_sleeps() -> Outcome {
     play(Variant::LocalReads, |story| {
         story.send(story.owner, HOME, Request::put(story.key, 1, NEW));
-        for (wait_ms, core, value) in [(995, HOME, Some(NEW)), (10, VISITOR, None)] {
+        for (wait_ms, shard, value) in [(995, HOME, Some(NEW)), (10, VISITOR, None)] {
             story.world.run_for(Duration::from_millis(wait_ms));
-            let read = story.read(core);
+            let read = story.read(shard);
             story.expect(read, value)?;
         }
         Ok(())
     })
 }
 
-/// The visitor is the first core that runs again, and no lease protects the read.
-fn a_replaced_core_is_not_visited_after_its_pause() -> Outcome {
+/// The visitor is the first shard that runs again, and no lease protects the read.
+fn a_replaced_shard_is_not_visited_after_its_pause() -> Outcome {
     play(Variant::LocalReads, |story| {
         // The visitor would mail the notices of its peers first, and no visit overtakes those.
         for other in (0..NODES).filter(|it| *it != story.owner) {
@@ -165,8 +165,8 @@ impl Story {
             (0..=u8::MAX).map(|it| Key::from_name([b'k', it])),
         );
         let key = keys
-            .find(|it| it.slot().core(setup.cores) == HOME)
-            .ok_or("the core has no key")?;
+            .find(|it| it.slot().shard(setup.shards) == HOME)
+            .ok_or("the shard has no key")?;
         (setup.slots, setup.doubt.needs_majority) = (vec![key.slot()], true);
         let mut world = World::new(setup);
         // All links of a charged world have the features for leases.
@@ -194,10 +194,10 @@ impl Story {
         Err("no read visits".into())
     }
 
-    fn send(&mut self, node: usize, core: u8, request: Request<&[u8]>) -> Ticket {
+    fn send(&mut self, node: usize, shard: u8, request: Request<&[u8]>) -> Ticket {
         let connection = Connection {
             node,
-            core,
+            shard,
             number: 1,
         };
         self.world
@@ -205,8 +205,8 @@ impl Story {
             .expect("the node serves")
     }
 
-    fn read(&mut self, core: u8) -> Ticket {
-        self.send(self.owner, core, Request::get(self.key))
+    fn read(&mut self, shard: u8) -> Ticket {
+        self.send(self.owner, shard, Request::get(self.key))
     }
 
     fn write(&mut self, node: usize, value: &[u8]) -> Outcome {
@@ -267,7 +267,7 @@ mod tests {
         assert!(
             (1..20)
                 .map(Swarm::new)
-                .filter(|it| it.setup.cores > 1)
+                .filter(|it| it.setup.shards > 1)
                 .any(has_visits)
         );
     }

@@ -1,4 +1,4 @@
-//! The device that the disks of a host's cores share: its queue, and the share of each log, as `runtime` tells it.
+//! The device that the disks of a host's shards share: its queue, and the share of each log, as `runtime` tells it.
 
 use harness::random::Dice;
 use storage::wal::disk::DiskOp;
@@ -41,7 +41,7 @@ impl Volume {
 }
 
 impl World {
-    /// Tells a core its share of the disk, before it begins the jobs of a turn.
+    /// Tells a shard its share of the disk, before it begins the jobs of a turn.
     pub(super) fn share_disk(&mut self, to: Place) {
         let host = &mut self.hosts[usize::from(to.node)];
         let now = host.now(self.now).mono;
@@ -50,11 +50,11 @@ impl World {
         };
         let uses = process.seats.iter().map(|it| it.core.shard().disk_use());
         let batches: usize = uses.map(|it| it.batches).sum();
-        let core = &mut process.seats[usize::from(to.core)].core;
+        let core = &mut process.seats[usize::from(to.shard)].core;
         let own = core.shard().disk_use();
         core.share_disk(DiskShare {
             other_batches: batches - own.batches,
-            has_background: process.background.ask(to.core, own.wants_background, now),
+            has_background: process.background.ask(to.shard, own.wants_background, now),
         });
     }
 }

@@ -1,4 +1,4 @@
-//! The watcher, which gets every input and output of the cores as text, and the hash of them, which
+//! The watcher, which gets every input and output of the shards as text, and the hash of them, which
 //! must be the same in two runs of one seed. Text is only made when there is a watcher.
 
 use std::fmt;
@@ -16,8 +16,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 pub struct Line<'a> {
     pub at: Duration,
     pub node: usize,
-    /// The core; `None` when the line concerns the whole host.
-    pub core: Option<u8>,
+    /// The shard; `None` when the line concerns the whole host.
+    pub shard: Option<u8>,
     pub text: &'a str,
 }
 
@@ -26,12 +26,12 @@ impl fmt::Display for Line<'_> {
         let Self {
             at,
             node,
-            core,
+            shard,
             text,
         } = self;
         let seconds = at.as_secs_f64();
-        match core {
-            Some(core) => write!(f, "{seconds:>11.6} {node}.{core} {text}"),
+        match shard {
+            Some(shard) => write!(f, "{seconds:>11.6} {node}.{shard} {text}"),
             None => write!(f, "{seconds:>11.6} {node}   {text}"),
         }
     }
@@ -40,7 +40,7 @@ impl fmt::Display for Line<'_> {
 /// Gets every line of the trace.
 pub type Watcher = Box<dyn FnMut(&Line<'_>)>;
 
-/// A hash of all inputs and outputs of the cores.
+/// A hash of all inputs and outputs of the shards.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Digest(u64);
 

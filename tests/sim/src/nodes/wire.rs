@@ -20,7 +20,7 @@ use super::tally::FaultKind;
 use super::world::{Deadline, Event, World};
 
 impl World {
-    /// Sends frames over a core's own link to a node. Dials the node if there is no link.
+    /// Sends frames over a shard's own link to a node. Dials the node if there is no link.
     pub(super) fn send(&mut self, from: Place, to: &NodeName, frames: Vec<u8>) {
         let node = Setup::node_of(to);
         let id = LinkId::of(self.net.links.len());
@@ -37,7 +37,7 @@ impl World {
         self.watch_for(id, Side::Dialler, Deadline::Dial, DIAL_DEADLINE);
     }
 
-    /// Closes a core's own link to a node if messages are held back there. The kernel drops them.
+    /// Closes a shard's own link to a node if messages are held back there. The kernel drops them.
     /// A link without a connection connects again.
     pub(super) fn end_if_stuck(&mut self, from: Place, to: &NodeName) {
         let node = Setup::node_of(to);
@@ -61,7 +61,7 @@ impl World {
         }
     }
 
-    /// Sends answers over a link that the core has accepted. Drops them when the link is closed.
+    /// Sends answers over a link that the shard has accepted. Drops them when the link is closed.
     pub(super) fn reply(&mut self, from: Place, link: LinkId, frames: Vec<u8>) {
         let it = self.net.link(link);
         if it.acceptor == Some(from) && it.status(Side::Acceptor) == Status::Up {
@@ -82,14 +82,14 @@ impl World {
         self.transmit(link, side.other(), Cargo::End);
     }
 
-    /// Begins the handshake, at the dialling core.
+    /// Begins the handshake, at the dialling shard.
     pub(super) fn shake(&mut self, link: LinkId) {
         if self.net.link(link).status(Side::Dialler) == Status::Shaking {
             self.transmit(link, Side::Acceptor, Cargo::Hello);
         }
     }
 
-    /// Completes the handshake, at the accepting core.
+    /// Completes the handshake, at the accepting shard.
     pub(super) fn welcome(&mut self, link: LinkId) {
         let it = self.net.link_mut(link);
         if it.status(Side::Acceptor) == Status::Shaking {
@@ -98,7 +98,7 @@ impl World {
         }
     }
 
-    /// Sends the frames that waited at the dialling core until the link was up.
+    /// Sends the frames that waited at the dialling shard until the link was up.
     pub(super) fn come_up(&mut self, link: LinkId) {
         let it = self.net.link_mut(link);
         if it.status(Side::Dialler) != Status::Shaking {
@@ -115,7 +115,7 @@ impl World {
         }
     }
 
-    /// Closes an end of a link. Its core is told in its next turn.
+    /// Closes an end of a link. Its shard is told in its next turn.
     pub(super) fn close_end(&mut self, link: LinkId, side: Side) {
         let it = self.net.link_mut(link);
         if !it.has_open(side) {
@@ -326,7 +326,7 @@ impl World {
         }
     }
 
-    /// Lets the kernel of the dialled host answer: one of the cores that listen gets the
+    /// Lets the kernel of the dialled host answer: one of the shards that listen gets the
     /// connection, or the host refuses it.
     fn take_syn(&mut self, link: LinkId, cargo: &Cargo) {
         let it = self.net.link(link);
@@ -346,7 +346,7 @@ impl World {
         }
         let home = listeners
             .iter()
-            .find(|place| self.moves_links_home && place.core == it.dialler.core);
+            .find(|place| self.moves_links_home && place.shard == it.dialler.shard);
         let place = *home.unwrap_or(&listeners[self.dice.index(listeners.len())]);
         let it = self.net.link_mut(link);
         it.acceptor = Some(place);
@@ -361,7 +361,7 @@ impl World {
         };
         let seats = process.seats.iter().zip(0u8..);
         let open = seats.filter(|(seat, _)| seat.is_open);
-        open.map(|(_, core)| Place::new(node, core, process.boot))
+        open.map(|(_, shard)| Place::new(node, shard, process.boot))
             .collect()
     }
 }

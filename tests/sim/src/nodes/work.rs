@@ -1,4 +1,4 @@
-//! Counts the work of the cores, and turns it into the time that a turn takes.
+//! Counts the work of the shards, and turns it into the time that a turn takes.
 
 use proto::codec::{frames, kind, request_batch};
 use proto::frame::Frame;
@@ -15,7 +15,7 @@ pub(super) struct Work {
     turn_ns: u64,
 }
 
-/// The work of all cores together.
+/// The work of all shards together.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Cost {
     /// The frames and bytes that nodes have sent to each other.
@@ -25,10 +25,10 @@ pub struct Cost {
     pub steps: u64,
     pub messages: u64,
     pub group_changes: u64,
-    /// The most steps and exchanges in one turn of a core.
+    /// The most steps and exchanges in one turn of a shard.
     pub turn_steps_max: u64,
     pub turn_exchanges_max: u64,
-    /// How often a core gave up a host that ran and was in reach.
+    /// How often a shard gave up a host that ran and was in reach.
     pub live_given_up: u64,
 }
 
@@ -54,7 +54,7 @@ impl Work {
         }
     }
 
-    /// Takes the counts of a core before and after its turn.
+    /// Takes the counts of a shard before and after its turn.
     pub(super) fn count_turn(&mut self, before: WorkCounts, after: WorkCounts) {
         if self.is_charged {
             let (cost, steps) = (&mut self.cost, after.steps - before.steps);

@@ -3,7 +3,7 @@
 //!
 //! Time passes only while the driver calls [`World::step`] or a method that runs it. `inject` holds
 //! the faults, `life` starts and ends processes, and `turn` and `wire` do what `runtime` does
-//! around a core.
+//! around a shard.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -60,7 +60,7 @@ pub struct World {
     pub(super) digest: Option<Digest>,
     pub(super) doubts: BTreeMap<Slot, DoubtWatch>,
     pub(super) work: Work,
-    /// Whether a link ends at the core with the number of its dialler, as between real hosts with equally many shards.
+    /// Whether a link ends at the shard with the number of its dialler, as between real hosts with equally many shards.
     pub(super) moves_links_home: bool,
     pub(super) room: Room,
     /// The time between two comparisons of the same copies.
@@ -71,11 +71,11 @@ pub struct World {
     steps: u64,
 }
 
-/// A client's connection to a core. Its requests on a slot keep their order.
+/// A client's connection to a shard. Its requests on a slot keep their order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Connection {
     pub(super) node: usize,
-    pub(super) core: u8,
+    pub(super) shard: u8,
     /// The number in its tickets. The tickets of [`World::ask`] have 0.
     pub(super) number: u32,
 }
@@ -105,7 +105,7 @@ pub(super) enum Event {
         side: Side,
         deadline: Deadline,
     },
-    /// The mail of one turn of another core of the same node arrives.
+    /// The mail of one turn of another shard of the same node arrives.
     Mail {
         to: Place,
         sent_at: u64,
@@ -113,15 +113,15 @@ pub(super) enum Event {
     },
     /// A disk job completes.
     Disk { to: Place, number: u64 },
-    /// A core's timer fires.
+    /// A shard's timer fires.
     Timer { to: Place },
-    /// A core looks whether another one stands still.
+    /// A shard looks whether another one stands still.
     Pulse { to: Place },
-    /// A core begins a planned turn.
+    /// A shard begins a planned turn.
     Turn { to: Place },
-    /// A core has memory for answers that wait.
+    /// A shard has memory for answers that wait.
     Grant { to: Place },
-    /// A core opens its sockets.
+    /// A shard opens its sockets.
     Open { to: Place },
     /// A process that is stopping is checked for progress.
     Stopping { to: Place },
@@ -144,7 +144,7 @@ impl World {
     pub fn new(setup: Setup) -> Self {
         let (mut dice, visit_dice) = (Dice::new(setup.seed), Dice::new(!setup.seed));
         let mut host = |_| {
-            let drives = (0..setup.cores).map(|_| Drive::new(dice.roll()));
+            let drives = (0..setup.shards).map(|_| Drive::new(dice.roll()));
             Host::new(drives.collect(), setup.disk)
         };
         let hosts = (0..setup.nodes).map(&mut host).collect();
@@ -176,7 +176,7 @@ impl World {
         }
     }
 
-    /// Hashes all inputs and outputs of the cores from now on.
+    /// Hashes all inputs and outputs of the shards from now on.
     pub fn hash(&mut self) {
         self.digest = Some(Digest::new());
     }
@@ -284,29 +284,29 @@ impl World {
         self.now = self.now.max(at);
     }
 
-    /// Sends a client's request to a core. Returns `None` unless the node serves clients.
-    pub fn ask(&mut self, node: usize, core: u8, request: Asked) -> Option<Ticket> {
-        let place = self.serving_place(node, core)?;
+    /// Sends a client's request to a shard. Returns `None` unless the node serves clients.
+    pub fn ask(&mut self, node: usize, shard: u8, request: Asked) -> Option<Ticket> {
+        let place = self.serving_place(node, shard)?;
         let ticket = self.ticket();
         self.deliver(place, Input::Ask(ticket, request));
         Some(ticket)
     }
 
-    /// The same over a connection. The core reads all requests of this moment in one turn.
+    /// The same over a connection. The shard reads all requests of this moment in one turn.
     pub(super) fn ask_on(
         &mut self,
         connection: Connection,
         request: Request<Vec<u8>>,
     ) -> Option<Ticket> {
-        let place = self.serving_place(connection.node, connection.core)?;
+        let place = self.serving_place(connection.node, connection.shard)?;
         let ticket = Ticket(u64::from(connection.number) << 32 | self.ticket().0);
         self.deliver_later(place, Input::Ask(ticket, Asked::Key(request)));
         Some(ticket)
     }
 
-    fn serving_place(&self, node: usize, core: u8) -> Option<Place> {
+    fn serving_place(&self, node: usize, shard: u8) -> Option<Place> {
         let process = self.hosts[node].process.as_ref()?;
-        (process.stage == Stage::Serving).then(|| Place::new(node, core, process.boot))
+        (process.stage == Stage::Serving).then(|| Place::new(node, shard, process.boot))
     }
 
     /// Sends an operator's request to a node. The answer comes as [`NodeEvent::Admin`]. Returns
@@ -315,7 +315,7 @@ impl World {
         self.tell(node, |ticket| Input::Admin(ticket, request))
     }
 
-    /// Gives an input to core 0 of a node, if the node serves.
+    /// Gives an input to shard 0 of a node, if the node serves.
     pub(super) fn tell(
         &mut self,
         node: usize,
@@ -331,7 +331,7 @@ impl World {
         Some(ticket)
     }
 
-    /// Gives an input to all cores of a node, if they have read their logs.
+    /// Gives an input to all shards of a node, if they have read their logs.
     pub(super) fn tell_all(&mut self, node: usize, input: fn() -> Input) {
         let host = &self.hosts[node];
         let boot = host.boots;
@@ -340,14 +340,14 @@ impl World {
             .as_ref()
             .is_some_and(|it| it.stage > Stage::Recovering)
         {
-            for core in 0..self.setup.cores {
-                self.deliver(Place::new(node, core, boot), input());
+            for shard in 0..self.setup.shards {
+                self.deliver(Place::new(node, shard, boot), input());
             }
         }
     }
 
-    /// The cores of all processes.
-    pub(super) fn cores(&self) -> impl Iterator<Item = &Core> {
+    /// The shards of all processes.
+    pub(super) fn shards(&self) -> impl Iterator<Item = &Core> {
         let processes = self.hosts.iter().filter_map(|host| host.process.as_ref());
         processes
             .flat_map(|process| &process.seats)
@@ -384,23 +384,23 @@ impl World {
         })
     }
 
-    /// A core of a node; `None` when its process does not run.
+    /// A shard of a node; `None` when its process does not run.
     #[must_use]
-    pub fn core(&self, node: usize, core: u8) -> Option<&Core> {
+    pub fn core(&self, node: usize, shard: u8) -> Option<&Core> {
         let process = self.hosts[node].process.as_ref()?;
-        process.seats.get(usize::from(core)).map(|seat| &seat.core)
+        process.seats.get(usize::from(shard)).map(|seat| &seat.core)
     }
 
-    /// A core of the last process that has ended after it had read its log.
+    /// A shard of the last process that has ended after it had read its log.
     #[must_use]
-    pub fn last_core(&self, node: usize, core: u8) -> Option<&Core> {
-        self.hosts[node].last[usize::from(core)].as_ref()
+    pub fn last_core(&self, node: usize, shard: u8) -> Option<&Core> {
+        self.hosts[node].last[usize::from(shard)].as_ref()
     }
 
-    /// The files of a core, and what a recovery has to know about them; `None` without a log.
-    pub(super) fn log(&self, node: usize, core: u8) -> Option<(DiskImage, RecoveryConfig)> {
-        let config = self.setup.core(&self.names[node], core, Vec::new(), 0);
-        let files = self.hosts[node].drives[usize::from(core)].image();
+    /// The files of a shard, and what a recovery has to know about them; `None` without a log.
+    pub(super) fn log(&self, node: usize, shard: u8) -> Option<(DiskImage, RecoveryConfig)> {
+        let config = self.setup.shard(&self.names[node], shard, Vec::new(), 0);
+        let files = self.hosts[node].drives[usize::from(shard)].image();
         Some((files, config.log?.recovery()))
     }
 
@@ -457,7 +457,7 @@ impl World {
     pub(super) fn note<T: fmt::Display>(
         &mut self,
         node: usize,
-        core: Option<u8>,
+        shard: Option<u8>,
         tell: impl FnOnce() -> T,
     ) {
         let Some(watcher) = &mut self.watcher else {
@@ -467,7 +467,7 @@ impl World {
         watcher(&Line {
             at: Duration::from_nanos(self.now),
             node,
-            core,
+            shard,
             text: &text,
         });
     }

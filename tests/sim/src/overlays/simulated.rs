@@ -122,7 +122,7 @@ fn proximity(
     (chapter, ways)
 }
 
-/// Measures groups of runs on all cores. Each group gets its ways in the order of its runs.
+/// Measures groups of runs on all shards. Each group gets its ways in the order of its runs.
 fn measure_all<const N: usize>(groups: &[Vec<Run>; N]) -> Result<[Vec<Measured>; N]> {
     let runs = Vec::from_iter((0..N).flat_map(|at| groups[at].iter().map(move |it| (at, it))));
     let next = AtomicUsize::new(0);

@@ -220,24 +220,24 @@ impl RingNet {
             }
             What::Request(request, message) => {
                 let reply = ReplyTo {
-                    core: 0,
+                    shard: 0,
                     link: u64::from(packet.from) << 1 | u64::from(packet.asked),
                     request,
                 };
                 take_request(host, reply, from, message, now)
             }
             What::OneWay(Message::Found(found)) => {
-                let router = &mut host.routers[usize::from(found.lookup.core())];
+                let router = &mut host.routers[usize::from(found.lookup.shard())];
                 router.handle_found(from, found, now)
             }
             What::OneWay(Message::LookupFailed(failed)) => {
-                let router = &mut host.routers[usize::from(failed.lookup.core())];
+                let router = &mut host.routers[usize::from(failed.lookup.shard())];
                 router.handle_lookup_failed(&failed, now);
                 Ok(())
             }
             What::OneWay(message) => {
                 let reply = ReplyTo {
-                    core: 0,
+                    shard: 0,
                     link: 0,
                     request: RequestId(0),
                 };
@@ -247,7 +247,7 @@ impl RingNet {
                 host.ring.handle_answer(request, from, &message, now)
             }
             What::Answer(request, message) => {
-                let router = &mut host.routers[usize::from(request.core())];
+                let router = &mut host.routers[usize::from(request.shard())];
                 router.handle_answer(request, from, &message, now)
             }
         };
@@ -402,7 +402,7 @@ impl RingNet {
             match &mut result {
                 Ok(found) => found.route.cached = found.route.rpcs <= 1,
                 Err(_) => {
-                    host.routers[usize::from(waiting.core)].lookup(
+                    host.routers[usize::from(waiting.shard)].lookup(
                         ticket,
                         waiting.target,
                         LookupMode::Recursive,
@@ -420,7 +420,7 @@ impl RingNet {
         let named = result.as_ref().ok().map(|found| found.owner.id());
         self.ended.push_back(Ended {
             ticket,
-            core: waiting.core,
+            shard: waiting.shard,
             began: waiting.began,
             at: self.now,
             correct: named.is_some() && given.unwrap_or(named == owner),
@@ -435,7 +435,7 @@ fn next_of_routers(host: &mut Host) -> Option<RouterOutput> {
         .find_map(proto::chord::Router::poll_output)
 }
 
-/// A core handles the lookup requests of the core with the same number on the asking host.
+/// A shard handles the lookup requests of the shard with the same number on the asking host.
 fn take_request(
     host: &mut Host,
     reply: ReplyTo,
@@ -443,7 +443,7 @@ fn take_request(
     message: Message<'static>,
     now: proto::time::Now,
 ) -> Result<(), proto::chord::Misbehaviour> {
-    let router = &mut host.routers[usize::from(reply.request.core())];
+    let router = &mut host.routers[usize::from(reply.request.shard())];
     match message {
         Message::FindSuccessor(find) => {
             router.handle_find(reply, from, find, now);

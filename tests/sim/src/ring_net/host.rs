@@ -39,7 +39,7 @@ impl Slot {
 #[derive(Debug)]
 pub(super) struct Host {
     pub(super) ring: Ring,
-    /// One for each core.
+    /// One for each shard.
     pub(super) routers: Vec<Router>,
     /// Hosts with a link to this one, and the time at which the link is up.
     pub(super) linked_by: BTreeMap<u32, Duration>,
@@ -94,7 +94,7 @@ pub(super) struct Gone {
 pub(super) struct Waiting {
     pub(super) target: Id,
     pub(super) began: Duration,
-    pub(super) core: u8,
+    pub(super) shard: u8,
     /// While a cached owner is asked: the deadline of the full lookup that follows a failure.
     pub(super) fallback: Option<Duration>,
     /// The router's id for it, known once the host has sent its first message.

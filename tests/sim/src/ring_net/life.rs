@@ -338,12 +338,12 @@ impl RingNet {
         self.reserve(index);
         self.sides.remove(&index);
         let mut routers = Vec::with_capacity(self.plan.retries.len());
-        for (core, retry) in (0..).zip(&self.plan.retries) {
+        for (shard, retry) in (0..).zip(&self.plan.retries) {
             let mut config = RouterConfig::new(self.params.clone(), self.names.of(index));
             config.direct = self.plan.direct;
             config.arcs_max = self.plan.arcs_max;
             config.retry = *retry;
-            let ids = RequestIds::new(core, TAG_ROUTER, 0);
+            let ids = RequestIds::new(shard, TAG_ROUTER, 0);
             let mut router = Router::new(config, ids, self.dice.roll());
             if let Some(config) = self.plan.kademlia {
                 router.use_kademlia(config, self.dice.roll());

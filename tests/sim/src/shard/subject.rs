@@ -47,10 +47,10 @@ impl Subject {
     #[must_use]
     pub fn open(config: LogConfig, encryption: Option<Encryption>, files: &[FoundFile]) -> Self {
         let owner = OwnerConfig {
-            core: 0,
-            cores: 1,
+            shard: 0,
+            shards: 1,
             id_high: config.node,
-            shard: ShardConfig {
+            store: ShardConfig {
                 memory_max: 1 << 30,
                 tombstone_age_ms: TOMBSTONE_AGE_MS,
                 seed: config.seed,
@@ -112,7 +112,7 @@ impl Subject {
     pub fn ask(&mut self, token: u64, request: &Request<&[u8]>, now: Now) {
         let terms = Terms {
             asker: Asker::Front {
-                core: 0,
+                shard: 0,
                 ticket: Ticket(token),
             },
             since: now.mono,

@@ -124,7 +124,7 @@ impl StillRing {
     fn ask(&mut self, from: usize, to: usize, request: RequestId, message: Message<'static>) {
         let (name, now) = (self.name(from), self.now());
         let reply = ReplyTo {
-            core: 0,
+            shard: 0,
             link: from as u64,
             request,
         };

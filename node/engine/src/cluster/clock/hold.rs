@@ -1,4 +1,4 @@
-//! The work that a starting core puts off until it knows the time.
+//! The work that a starting shard puts off until it knows the time.
 
 use std::mem;
 use std::time::Duration;

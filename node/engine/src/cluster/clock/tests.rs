@@ -7,8 +7,8 @@ use super::*;
 
 struct Host {
     name: NodeName,
-    /// Core 0 and another core.
-    cores: [RingClock; 2],
+    /// Shard 0 and another shard.
+    shards: [RingClock; 2],
     mono: Duration,
     suspended: Duration,
     /// The error of its wall clock.
@@ -44,7 +44,7 @@ impl Net {
         for error_ms in errors_ms {
             let host = Host {
                 name: NodeName::parse(&format!("host:{}", self.hosts.len() + 1)).unwrap(),
-                cores: [true, false].map(RingClock::new),
+                shards: [true, false].map(RingClock::new),
                 mono: Duration::ZERO,
                 // The numbers of the questions wrap during the test.
                 suspended: Duration::from_millis((1 << 32) - self.roll(20_000)),
@@ -56,7 +56,7 @@ impl Net {
         }
         let names: Vec<_> = self.hosts.iter().map(|it| it.name.clone()).collect();
         for host in &mut self.hosts {
-            host.cores[0].handle_hosts(names.iter().filter(|it| **it != host.name), host.mono);
+            host.shards[0].handle_hosts(names.iter().filter(|it| **it != host.name), host.mono);
         }
     }
 
@@ -67,10 +67,10 @@ impl Net {
             wall_ms: self.true_ms,
         }
         .shifted(host.ahead_ms);
-        for core in &mut host.cores {
+        for core in &mut host.shards {
             core.handle_reading(now, host.mono + host.suspended);
         }
-        host.cores[0].corrected(now)
+        host.shards[0].corrected(now)
     }
 
     fn send(&mut self, mut packet: Packet) {
@@ -85,12 +85,12 @@ impl Net {
         for asker in 0..self.hosts.len() {
             self.hosts[asker].mono += Duration::from_millis(STEP_MS);
             let now = self.read(asker).mono;
-            let [first, other] = &mut self.hosts[asker].cores;
+            let [first, other] = &mut self.hosts[asker].shards;
             first.handle_timeout(now);
             if let Some(verdict) = first.poll_verdict() {
                 other.handle_verdict(verdict, now);
             }
-            while let Some((to, number)) = self.hosts[asker].cores[0].poll_ask(now) {
+            while let Some((to, number)) = self.hosts[asker].shards[0].poll_ask(now) {
                 let peer = usize::from(to.port()) - 1;
                 self.send(Packet {
                     due_ms: 0,
@@ -106,10 +106,10 @@ impl Net {
             if let Some(reading) = packet.reading {
                 let from = self.hosts[packet.peer].name.clone();
                 let host = &mut self.hosts[packet.asker];
-                host.cores[0].handle_answer(&from, packet.number, reading, host.mono);
+                host.shards[0].handle_answer(&from, packet.number, reading, host.mono);
             } else {
                 let now = self.read(packet.peer);
-                packet.reading = Some(self.hosts[packet.peer].cores[0].reading(now));
+                packet.reading = Some(self.hosts[packet.peer].shards[0].reading(now));
                 self.send(packet);
             }
         }
@@ -119,13 +119,13 @@ impl Net {
         (0..ms / STEP_MS).for_each(|_| self.step());
     }
 
-    /// Lets time pass, in which every core that has a time uses one with this error.
+    /// Lets time pass, in which every shard that has a time uses one with this error.
     #[track_caller]
     fn keep(&mut self, ms: u64, error_ms: i64) {
         for _ in 0..ms / STEP_MS {
             self.step();
             for host in &self.hosts {
-                for core in host.cores.iter().filter(|it| it.state() != Comparing) {
+                for core in host.shards.iter().filter(|it| it.state() != Comparing) {
                     let used_ms = host.ahead_ms + core.correction_ms();
                     assert!(used_ms.abs_diff(error_ms) < 500, "{}: {core:?}", host.name);
                 }
@@ -134,7 +134,7 @@ impl Net {
     }
 
     fn states(&self) -> Vec<ClockState> {
-        self.hosts.iter().map(|it| it.cores[1].state()).collect()
+        self.hosts.iter().map(|it| it.shards[1].state()).collect()
     }
 }
 
@@ -313,7 +313,7 @@ fn a_host_that_is_cut_off_keeps_the_time_for_minutes() {
         net.hosts[0].ahead_ms += error_ms;
         net.keep(590_000, 0);
         net.pass(20_000);
-        assert_eq!(net.hosts[0].cores[1].correction_ms(), 0);
+        assert_eq!(net.hosts[0].shards[1].correction_ms(), 0);
     });
 }
 

@@ -12,7 +12,7 @@ pub(super) struct Peer {
     pub(super) path: Path,
     /// Its last tunnel, which may still bring answers.
     pub(super) last_via: Option<Via>,
-    /// The features in its Hello, while this core's own link to it is up.
+    /// The features in its Hello, while this shard's own link to it is up.
     pub(super) features: Option<u64>,
     /// It owes an answer.
     pub(super) silence: Option<Silence>,
@@ -23,17 +23,17 @@ pub(super) struct Peer {
     pub(super) absence: Option<Absence>,
     /// When it first wanted to take part in the ring or in the copies although it was down.
     pub(super) knocked_at: Option<Duration>,
-    /// When another host or core last said that it runs.
+    /// When another host or shard last said that it runs.
     pub(super) reported_at: Option<Duration>,
     /// Whether its settings or certificates allow no link.
     pub(super) is_refused: bool,
-    /// The hosts that wait for this core's finding about it.
+    /// The hosts that wait for this shard's finding about it.
     pub(super) askers: Vec<ReplyTo>,
     /// When frames for it were last dropped, and whether the machines have yet to hear of that.
     pub(super) dropped_at: Option<Duration>,
     pub(super) has_dropped: bool,
     pub(super) used_at: Duration,
-    /// Whether this core tries it only because of a rumour, and has no use for it.
+    /// Whether this shard tries it only because of a rumour, and has no use for it.
     pub(super) is_rumoured: bool,
     /// The next probe leaves no earlier, and the pause after it.
     pub(super) probe_at: Duration,
@@ -57,7 +57,7 @@ pub enum PeerState {
 /// The way of the frames for a peer.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Path {
-    /// The core's own link, which may have to be dialled.
+    /// The shard's own link, which may have to be dialled.
     #[default]
     Direct,
     Tunnel(Via),
@@ -81,7 +81,7 @@ pub(crate) struct Via {
 
 #[derive(Debug, Default)]
 pub(super) struct Silence {
-    /// When it began, plus the time in which this core did not run.
+    /// When it began, plus the time in which this shard did not run.
     pub(super) since: Duration,
     pub(super) pinged_at: Option<Duration>,
     pub(super) is_suspect: bool,
@@ -91,7 +91,7 @@ pub(super) struct Silence {
     pub(super) asked_at: Option<Duration>,
     /// Whether a dial was refused.
     pub(super) has_no_listener: bool,
-    /// Whether another host or core has found the peer down.
+    /// Whether another host or shard has found the peer down.
     pub(super) is_confirmed: bool,
     /// Whether the peer has given up its own link to this host, and uses a tunnel.
     pub(super) is_mutual: bool,
@@ -142,12 +142,12 @@ impl Peer {
         self.silence.is_some() || self.path != Path::Direct
     }
 
-    /// Whether it was down when the core stopped to probe it.
+    /// Whether it was down when the shard stopped to probe it.
     pub(super) fn is_dormant(&self) -> bool {
         self.absence.is_some() && !self.is_watched()
     }
 
-    /// Whether the core may stop to probe the peer.
+    /// Whether the shard may stop to probe the peer.
     pub(super) fn is_unused(&self, now: Duration) -> bool {
         now > self.used_at + UNUSED_MAX
     }
@@ -161,7 +161,7 @@ impl Peer {
     }
 
     /// The silence after which the peer is down. A slow peer gets more time, and all do while this
-    /// core is late itself.
+    /// shard is late itself.
     pub(super) fn silence_max(
         &self,
         reach_timeout: Duration,

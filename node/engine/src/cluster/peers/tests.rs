@@ -7,7 +7,7 @@ use super::*;
 
 const REACH_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A core with links to a peer and to a witness.
+/// A shard with links to a peer and to a witness.
 struct Rig {
     peers: Peers,
     peer: NodeName,
@@ -83,7 +83,7 @@ fn a_silent_peer_is_pinged_then_suspected_then_down_until_it_answers() {
 }
 
 #[test]
-fn a_core_that_is_late_itself_gives_its_peers_more_time() {
+fn a_shard_that_is_late_itself_gives_its_peers_more_time() {
     let mut rig = Rig::new();
     rig.ask();
     rig.wait(5_000, 300);
@@ -233,7 +233,7 @@ fn only_its_host_announces_a_probation() {
     peers.handle_hello(&linked, features::REQUIRED, true, now);
     peers.announce_probation(left, |_| true);
     let reply = ReplyTo {
-        core: 0,
+        shard: 0,
         link: 1,
         request: RequestId(0),
     };
@@ -242,7 +242,7 @@ fn only_its_host_announces_a_probation() {
     }
     let expected = [
         PeersOutput::Tell(linked.clone(), about(&own)),
-        PeersOutput::TellCores(about(&linked)),
+        PeersOutput::TellShards(about(&linked)),
         PeersOutput::OnProbation(linked, left),
     ];
     assert_eq!(peers.outputs, expected);

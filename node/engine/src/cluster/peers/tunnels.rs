@@ -1,4 +1,4 @@
-//! The tunnels of other hosts: those that this core carries as their witness, and those that end here.
+//! The tunnels of other hosts: those that this shard carries as their witness, and those that end here.
 //!
 //! A tunnel is like a link. It keeps the order of its frames, and its origin hears when it ends.
 
@@ -30,9 +30,9 @@ impl Tunnels {
         reply: ReplyTo,
         target: NodeName,
     ) -> Option<ReplyTo> {
-        let core = reply.request.core();
+        let shard = reply.request.shard();
         self.carried.retain(|_, it| {
-            (&it.origin, it.reply.request.core(), &it.target) != (origin, core, &target)
+            (&it.origin, it.reply.request.shard(), &it.target) != (origin, shard, &target)
         });
         self.opened = self.opened.wrapping_add(1);
         let carried = Carried {
@@ -84,5 +84,5 @@ impl Tunnels {
     }
 }
 
-/// The most tunnels that a core carries, and the most that end at it.
+/// The most tunnels that a shard carries, and the most that end at it.
 const TUNNELS_MAX: usize = 1_024;

@@ -31,7 +31,7 @@ impl Peers {
         if is_news {
             self.outputs
                 .push_back(PeersOutput::Suspect(host.clone(), true));
-            self.tell_cores(host, Finding::Suspect);
+            self.tell_shards(host, Finding::Suspect);
         }
         if !is_suspect {
             return;
@@ -86,7 +86,7 @@ impl Peers {
         for witness in told.iter().filter(|_| is_news) {
             self.tell(witness, host, Finding::Down);
         }
-        self.tell_cores(host, Finding::Down);
+        self.tell_shards(host, Finding::Down);
         let host = host.clone();
         self.outputs.push_back(PeersOutput::Down { host, is_dead });
     }

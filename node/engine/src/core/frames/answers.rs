@@ -1,4 +1,4 @@
-//! Decodes the answers on the links that this core has dialled. The tag in an answer's id names the
+//! Decodes the answers on the links that this shard has dialled. The tag in an answer's id names the
 //! machine that has asked.
 
 use proto::codec::{self, kind};
@@ -16,7 +16,7 @@ use crate::ids::{
 use crate::operators::AdminAnswer;
 
 impl Core {
-    /// Handles a frame from the link that this core dialled to `from`. An answer that breaks the
+    /// Handles a frame from the link that this shard dialled to `from`. An answer that breaks the
     /// rules, for example one that names a member with a wrong id, is ignored, and the shell closes
     /// the link.
     pub fn handle_answer(

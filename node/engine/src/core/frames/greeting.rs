@@ -1,4 +1,4 @@
-//! A link comes up: the core learns about the peer, and sifts the frames that have waited for it.
+//! A link comes up: the shard learns about the peer, and sifts the frames that have waited for it.
 
 use proto::codec::{self, kind};
 use proto::message::Hello;
@@ -35,7 +35,7 @@ impl Core {
         }
     }
 
-    /// Notes the setting `replication` of a host that this core has dialled. The largest one holds,
+    /// Notes the setting `replication` of a host that this shard has dialled. The largest one holds,
     /// except in an open ring, where a stranger could fill the others with copies.
     fn note_copies_wanted(&mut self, host: &NodeName, replication: u8, now: Now) {
         if self.formats.is_open() {
@@ -49,7 +49,7 @@ impl Core {
         }
     }
 
-    /// Removes the requests that this core has given up from frames that have waited until the link
+    /// Removes the requests that this shard has given up from frames that have waited until the link
     /// to a peer was up. Another attempt may have succeeded, and the late write would replace the
     /// writes after it.
     pub fn remove_given_up(&mut self, peer: &NodeName, frames: &mut Vec<u8>) {

@@ -1,4 +1,4 @@
-//! Decodes the requests that have reached the core which they concern, and passes each to its machine.
+//! Decodes the requests that have reached the shard which they concern, and passes each to its machine.
 
 use proto::codec::{self, batch, kind, request_batch};
 use proto::frame::Header;
@@ -25,8 +25,8 @@ impl Core {
     ) {
         if let Err(broken) = self.take_inbound(sender, header, body) {
             self.counters.misbehaviours += 1;
-            let ReplyTo { core, link, .. } = sender.reply;
-            self.outbox.close(core, link, broken.to_string());
+            let ReplyTo { shard, link, .. } = sender.reply;
+            self.outbox.close(shard, link, broken.to_string());
         }
     }
 
@@ -147,7 +147,7 @@ impl Core {
             Message::Push(push) => self.take_push(push.to_vec()),
             Message::Evict(evict) => {
                 self.owner
-                    .handle_demand(from, reply.request.core(), evict, now);
+                    .handle_demand(from, reply.request.shard(), evict, now);
             }
             Message::Leaving => self.take_leaving(reply, from),
             Message::GetNeighbours(_) | Message::Notify(_) | Message::Join(_)
@@ -196,7 +196,7 @@ impl Core {
         Ok(())
     }
 
-    /// Tells all cores that a host is about to leave the ring.
+    /// Tells all shards that a host is about to leave the ring.
     fn take_leaving(&mut self, reply: ReplyTo, from: &NodeName) {
         self.mail_others(|| Mail::Leaving(from.clone()));
         self.owner.handle_leaving(from, self.now);
@@ -212,8 +212,8 @@ impl Core {
     ) -> Option<()> {
         let rest = &mut Some(body).filter(|it| it.len() <= batch::BYTES_MAX)?;
         let (reply, start, len) = (sender.reply, 0, batch::REQUESTS_MAX);
-        // The core of the link would take the answer to another id for that of a request which it has handed over.
-        if reply.core != self.config.core
+        // The shard of the link would take the answer to another id for that of a request which it has handed over.
+        if reply.shard != self.config.shard
             && !request_batch::entries(body).all(|it| ids::is_batched(it.id))
         {
             return None;

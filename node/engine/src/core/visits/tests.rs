@@ -1,4 +1,4 @@
-//! Core 0 of the first host visits core 1. The simulator has the stories of mail, pauses and old clocks.
+//! Shard 0 of the first host visits shard 1. The simulator has the stories of mail, pauses and old clocks.
 
 use proto::message::{Answer, Request, RequestId, Role};
 use storage::store::Eviction;
@@ -22,8 +22,8 @@ fn ring(reads: Reads) -> (TestNet, [Key; 2]) {
     let mut keys = net
         .keys_of(0)
         .into_iter()
-        .filter(|it| it.slot().core(2) == 1);
-    let keys = [(); 2].map(|()| keys.next().expect("the core has keys"));
+        .filter(|it| it.slot().shard(2) == 1);
+    let keys = [(); 2].map(|()| keys.next().expect("the shard has keys"));
     for key in keys {
         store(&mut net, key, 0, b"old");
     }
@@ -102,7 +102,7 @@ fn a_mailed_read_renews_the_lease_before_it_ends() {
 }
 
 #[test]
-fn a_core_that_may_have_been_paused_gets_a_turn_first() {
+fn a_shard_that_may_have_been_paused_gets_a_turn_first() {
     let (mut net, keys) = ring(Reads::Local);
     net.skip(READING_AGE_MAX + Duration::from_millis(1));
     assert_eq!([(); 2].map(|()| visits(&mut net, VISITOR, &keys)), [0, 2]);
@@ -162,14 +162,14 @@ fn a_read_sees_its_write_wherever_that_waits() {
     }
 }
 
-/// Otherwise two busy cores that have once mailed to each other would go on with that.
+/// Otherwise two busy shards that have once mailed to each other would go on with that.
 #[test]
 fn a_visit_overtakes_answers() {
     let (mut net, keys) = ring(Reads::Local);
     let own = net
         .keys_of(0)
         .into_iter()
-        .find(|it| it.slot().core(2) == 0)
+        .find(|it| it.slot().shard(2) == 0)
         .unwrap();
     net.hold(Hold::Disk(0));
     let write = net.begin(OWNER, Request::put(own, 0, b"new"));
@@ -189,7 +189,7 @@ fn a_visit_overtakes_answers() {
 #[test]
 fn the_request_batch_of_another_gateway_is_served_whole_or_not_at_all() {
     let (mut net, keys) = ring(Reads::Local);
-    // The first reads find the owner. The link of one of these cores ends at the visitor.
+    // The first reads find the owner. The link of one of these shards ends at the visitor.
     let forward = |net: &mut TestNet| visits(net, (1, 0), &keys) + visits(net, (1, 1), &keys);
     forward(&mut net);
     let served = |net: &TestNet| owner(net).counters().owner_requests;

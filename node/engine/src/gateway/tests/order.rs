@@ -41,7 +41,7 @@ fn a_read_is_not_older_than_one_that_has_waited_before_it() {
         );
         net.run(5);
         if is_claimed_again {
-            net.on((OWNER.0, hot.slot().core(2)), Core::handle_pause);
+            net.on((OWNER.0, hot.slot().shard(2)), Core::handle_pause);
         }
         net.release(Hold::Disk(OWNER.0));
         let are_new = [0, 1].map(|it| read(&mut net, reads[it]).as_deref() == Some(b"new"));

@@ -21,7 +21,7 @@ pub(super) fn append(key: Key, text: &[u8]) -> Request<&[u8]> {
 
 #[test]
 fn dependent_writes_travel_together_and_keep_their_order() {
-    // The keys lie on both cores of the owner.
+    // The keys lie on both shards of the owner.
     for nth_key in 0..4 {
         let (mut net, key) = ring(true, nth_key);
         let bytes = Vec::from_iter((0..300).map(|it| it as u8));
@@ -115,7 +115,7 @@ fn an_owner_refuses_the_requests_that_follow_a_refused_one() {
     let mut frame = Vec::new();
     request_batch::begin(
         &mut frame,
-        RequestId::of(0, 0, key.slot().core(2).into(), 0),
+        RequestId::of(0, 0, key.slot().shard(2).into(), 0),
     );
     for (number, (flags, request)) in (0..).zip(requests) {
         let id = RequestId::of(0, TAG_BATCHED, number, 0);

@@ -34,7 +34,7 @@ fn increments_of_one_key_share_a_batch() {
     let sums: Vec<Ticket> = (0..100).map(|_| rig.ask(add(1, b"1"))).collect();
     rig.end_turn();
     assert_eq!(rig.jobs.len(), 1, "one write to the disk");
-    // The disk has the last record now, and the core still knows its value.
+    // The disk has the last record now, and the shard still knows its value.
     assert!(rig.can_change(&add(1, b"1")));
     let more = rig.ask(add(1, b"5"));
     assert!(!rig.is_answered(sums[0]), "the disk does not have it yet");
@@ -66,7 +66,7 @@ fn a_change_cannot_be_made_while_only_the_disk_has_the_value() {
     rig.put(1, b"41");
     rig.end_turn();
     assert!(!rig.can_change(&add(1, b"1")));
-    // From now on the core keeps the values of this key.
+    // From now on the shard keeps the values of this key.
     rig.put(1, b"50");
     rig.end_turn();
     assert!(rig.can_change(&add(1, b"1")));

@@ -204,7 +204,7 @@ fn a_log_that_a_restart_would_not_find_takes_no_write_any_more() {
 
 fn with_memory(memory_max: u64) -> OwnerConfig {
     let mut config = config(Some(log(SyncPolicy::Always)));
-    config.shard.memory_max = memory_max;
+    config.store.memory_max = memory_max;
     config
 }
 

@@ -135,7 +135,7 @@ fn only_long_programs_have_to_pause() {
         rig.pass_ms(then_ms);
         count
     };
-    // These programs take all the time of the core.
+    // These programs take all the time of the shard.
     for _ in 0..30 {
         assert_eq!(turn(stopwatch::<20>, 10), 500);
     }

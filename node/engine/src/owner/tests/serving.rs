@@ -120,7 +120,7 @@ fn a_repeated_write_is_sent_to_the_copies_by_the_host_that_takes_over() {
         records: vec![copy_of(&Record::new(key, version, 0, b"x"))],
     };
     let to = ReplyTo {
-        core: 0,
+        shard: 0,
         link: 0,
         request: RequestId::of(0, 0, slot.number(), 1),
     };
@@ -149,13 +149,17 @@ fn a_repeated_write_is_sent_to_the_copies_by_the_host_that_takes_over() {
 
 #[test]
 fn a_local_read_says_where_the_key_lies() {
-    let two_cores = OwnerConfig {
-        cores: 2,
+    let two_shards = OwnerConfig {
+        shards: 2,
         ..config(Some(log(SyncPolicy::Always)))
     };
-    let mut rig = Rig::start(MemoryDisk::default(), two_cores, Now::at_ms(1_000_000));
-    let of_core = |core| (0..KEYS).map(named).find(|key| key.slot().core(2) == core);
-    let (own, near) = (of_core(0).unwrap(), of_core(1).unwrap());
+    let mut rig = Rig::start(MemoryDisk::default(), two_shards, Now::at_ms(1_000_000));
+    let of_shard = |shard| {
+        (0..KEYS)
+            .map(named)
+            .find(|key| key.slot().shard(2) == shard)
+    };
+    let (own, near) = (of_shard(0).unwrap(), of_shard(1).unwrap());
     let now = rig.now;
     let read = |rig: &mut Rig, key: Key| {
         let mut prepared = rig.owner.prepare(&key);

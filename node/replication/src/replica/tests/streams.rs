@@ -8,8 +8,8 @@ use proto::message::stream::{Ack, Span};
 
 use super::*;
 
-/// The host that serves the slot. Each write needs its one replica, which has so many cores, or no link.
-fn owner(cores: u8) -> TestHost {
+/// The host that serves the slot. Each write needs its one replica, which has so many shards, or no link.
+fn owner(shards: u8) -> TestHost {
     let mut host = TestHost::at(0);
     let config = ReplicaConfig {
         copies: 2,
@@ -28,8 +28,8 @@ fn owner(cores: u8) -> TestHost {
             },
         );
     }
-    if cores > 0 {
-        host.replica.handle_link(&host.others[0], cores);
+    if shards > 0 {
+        host.replica.handle_link(&host.others[0], shards);
     }
     host
 }
@@ -100,7 +100,7 @@ impl TestHost {
         let requester = (
             &self.others[0],
             ReplyTo {
-                core: 0,
+                shard: 0,
                 link: 0,
                 request: RequestId(0),
             },
@@ -420,7 +420,7 @@ fn dropped_records_are_refused_in_order_and_the_copy_is_no_longer_live() {
     let (slot, to) = (
         node.slot,
         ReplyTo {
-            core: 0,
+            shard: 0,
             link: 0,
             request: RequestId(0),
         },
@@ -491,8 +491,8 @@ fn a_backlog_lasts_until_it_is_acknowledged_or_the_replica_is_stuck() {
 }
 
 /// An owner of two slots that share a route, and the second of them.
-fn owner_of_two(cores: u8) -> (TestHost, Slot) {
-    let mut host = owner(cores);
+fn owner_of_two(shards: u8) -> (TestHost, Slot) {
+    let mut host = owner(shards);
     let (config, second) = (host.replica.host.config, Slot::new(host.slot.number() + 1));
     host.replica = Replica::new(config, &params(), host.me.name(), vec![host.slot, second]);
     host.see(host.peers.clone());
@@ -513,7 +513,7 @@ fn owner_of_two(cores: u8) -> (TestHost, Slot) {
         host.replica
             .handle_response(&to, slot, exchange, reply, &mut host.records, host.now);
     }
-    host.replica.handle_link(&host.others[0], cores);
+    host.replica.handle_link(&host.others[0], shards);
     assert!(host.replica.is_serving(second));
     (host, second)
 }

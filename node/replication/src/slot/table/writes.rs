@@ -85,7 +85,7 @@ impl Slots {
             }
             queue.release(None, committed, &mut host.outbox, |write, place| {
                 let stream =
-                    &mut self.streams[self.places.of(write.slot).expect("the core has the slot")];
+                    &mut self.streams[self.places.of(write.slot).expect("the shard has the slot")];
                 stream.confirm_bound(write.bound);
                 if matches!(stream.writes, Writes::Shared(_, last) if last == place) {
                     stream.writes = Writes::None;
@@ -173,7 +173,7 @@ impl Slots {
     fn split(&mut self, at: usize) {
         let Queue { writes, quorum, .. } = &mut self.queues.0[at];
         for write in writes.drain(..) {
-            match &mut self.streams[self.places.of(write.slot).expect("the core has the slot")]
+            match &mut self.streams[self.places.of(write.slot).expect("the shard has the slot")]
                 .writes
             {
                 Writes::Own(own) => own.writes.push_back(write),

@@ -17,7 +17,7 @@ use crate::node::Node;
 /// A position in the stores, written as `NUMBER` or `NUMBER-KEY`.
 #[derive(Clone, Copy)]
 struct Cursor {
-    /// Counts through all slots of core 0, then through those of core 1, and so on.
+    /// Counts through all slots of shard 0, then through those of shard 1, and so on.
     number: usize,
     /// The last key of that slot that is done.
     after: Option<Key>,
@@ -29,11 +29,11 @@ pub(super) async fn page(
     cursor: &str,
     wall_ms: u64,
 ) -> Result<(String, Vec<u8>), Refusal> {
-    let cores = usize::from(node.current().config.shards);
-    let cursor = Cursor::parse(cursor).filter(|it| it.core() < cores);
+    let shards = usize::from(node.current().config.shards);
+    let cursor = Cursor::parse(cursor).filter(|it| it.shard() < shards);
     let cursor =
         cursor.ok_or_else(|| bad("copies is 0, or the header chordite-next of the last answer"))?;
-    let read = node.run(cursor.core(), move |it| {
+    let read = node.run(cursor.shard(), move |it| {
         it.shell.look(|core| {
             let shard = core.shard();
             shard
@@ -47,13 +47,13 @@ pub(super) async fn page(
             "the node has not read its log yet".into(),
         )
     })?;
-    next.number %= cores * usize::from(SLOTS);
+    next.number %= shards * usize::from(SLOTS);
     Ok((next.to_string(), block))
 }
 
 fn fill(store: &Store, mut at: Cursor, wall_ms: u64) -> (Cursor, Vec<u8>) {
-    let (core, mut block, mut slice) = (at.core(), Vec::new(), Slice::WALK);
-    while at.core() == core && !slice.is_spent() {
+    let (shard, mut block, mut slice) = (at.shard(), Vec::new(), Slice::WALK);
+    while at.shard() == shard && !slice.is_spent() {
         let (slot, mut keys) = (
             Slot::new((at.number % usize::from(SLOTS)) as u16),
             Vec::new(),
@@ -91,7 +91,7 @@ impl Cursor {
         })
     }
 
-    fn core(self) -> usize {
+    fn shard(self) -> usize {
         self.number / usize::from(SLOTS)
     }
 }

@@ -43,10 +43,10 @@ fn answers_leave_in_request_order() {
     assert_eq!(queue.held_bytes(), 0);
 }
 
-/// Answers of other cores of this node may come in any order. They leave in the order of the
+/// Answers of other shards of this node may come in any order. They leave in the order of the
 /// requests, and in one send.
 #[test]
-fn answers_wait_in_their_order_for_those_of_other_cores() {
+fn answers_wait_in_their_order_for_those_of_other_shards() {
     let mut queue = ApiQueue::default();
     let near = |queue: &mut ApiQueue, byte| {
         let number = start_read(queue, byte);
@@ -62,7 +62,7 @@ fn answers_wait_in_their_order_for_those_of_other_cores() {
     assert_eq!(
         written(&mut queue),
         b"",
-        "the answer of another core is near"
+        "the answer of another shard is near"
     );
     queue.end(d, text(b"d"));
     assert_eq!(written(&mut queue), b"abcd");

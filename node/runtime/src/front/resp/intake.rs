@@ -57,7 +57,7 @@ impl Session {
 }
 
 impl ApiConnections {
-    /// Whether one command or transaction may take so many bytes. Up to a core's part of the buffers it waits
+    /// Whether one command or transaction may take so many bytes. Up to a shard's part of the buffers it waits
     /// for them. A longer one is taken like a pipeline, while the buffers have room for one.
     pub(super) fn may_hold(&self, bytes: usize) -> bool {
         let buffers = &self.shell.admission.buffers;

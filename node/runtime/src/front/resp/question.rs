@@ -1,4 +1,4 @@
-//! Questions about the whole node. A core cannot answer them alone, so the admin thread does.
+//! Questions about the whole node. A shard cannot answer them alone, so the admin thread does.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ pub(crate) enum About {
     /// The removal of all values of the database, or of all databases.
     Flush {
         is_all: bool,
-        /// Whether the asking core writes flush tombstones, so that only the checks are left.
+        /// Whether the asking shard writes flush tombstones, so that only the checks are left.
         has_tombstones: bool,
     },
     RandomKey,

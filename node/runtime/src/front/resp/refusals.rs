@@ -11,7 +11,7 @@ use redis_commands::program::Outcome;
 
 use crate::count::bump;
 
-/// The refusals of one core: of commands, of sizes, and of keys in several slots.
+/// The refusals of one shard: of commands, of sizes, and of keys in several slots.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals([Cell<u64>; 3]);
 

@@ -1,4 +1,4 @@
-//! Passes the reads and writes of a command to the core, within the limits and in their order.
+//! Passes the reads and writes of a command to the shard, within the limits and in their order.
 
 use engine::owner::{LocalRead, Located};
 use engine::request::{AtOnce, Taker};
@@ -59,7 +59,7 @@ impl Turn<'_> {
         )
     }
 
-    /// Answers a command that only reads on the fast path, if this core has the key in a word and the command
+    /// Answers a command that only reads on the fast path, if this shard has the key in a word and the command
     /// need not wait. Returns whether it has.
     pub(super) fn query_here(&mut self, index: usize) -> bool {
         let (key, located) = self.locate(index);
@@ -101,7 +101,7 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Passes a request on a key to the core. Its answer is sent in this form.
+    /// Passes a request on a key to the shard. Its answer is sent in this form.
     #[inline(always)]
     pub(super) fn ask(&mut self, request: &mut Request<&[u8]>, shape: Shape) -> Done {
         self.admit(request)?;
@@ -119,7 +119,7 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Passes an admitted request that only reads to the core.
+    /// Passes an admitted request that only reads to the shard.
     #[inline(always)]
     pub(super) fn start_read(
         &mut self,
@@ -135,7 +135,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Passes a write to the core. Its answer is often known at once, for example without a log and
+    /// Passes a write to the shard. Its answer is often known at once, for example without a log and
     /// copies.
     #[inline(always)]
     fn write(&mut self, request: &mut Request<&[u8]>, reply: Reply) {

@@ -1,5 +1,5 @@
-//! The scripts of a node's clients. All cores share them, and each core has copies of those that it
-//! uses, so that a call takes no lock and writes no memory that other cores read.
+//! The scripts of a node's clients. All shards share them, and each shard has copies of those that it
+//! uses, so that a call takes no lock and writes no memory that other shards read.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +15,7 @@ pub(super) enum Origin {
     Eval,
 }
 
-/// One core's copies.
+/// One shard's copies.
 #[derive(Default)]
 pub(crate) struct Scripts {
     copies: Cache,

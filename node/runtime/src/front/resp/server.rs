@@ -283,7 +283,7 @@ pub(super) fn cluster(turn: &mut Turn<'_>) -> Done {
             let slot = turn.key(2).slot().number();
             return turn.answer(|out| reply::integer(out, slot.into()));
         }
-        // A `{tag}` may put very many keys into one slot, and counting them stops their core.
+        // A `{tag}` may put very many keys into one slot, and counting them stops their shard.
         (b"COUNTKEYSINSLOT", 3) if turn.session.role < Some(Role::Admin) => {
             return error("NOPERM only the role admin may count the keys of a slot");
         }

@@ -1,4 +1,4 @@
-//! The subscribers that have more unread messages than the core can afford. The publishers of their
+//! The subscribers that have more unread messages than the shard can afford. The publishers of their
 //! topics wait for them, so that a burst closes no reader. A subscriber that would keep those waiting
 //! for long is closed instead.
 

@@ -1,4 +1,4 @@
-//! Keeps the leases of one core at the brokers. It is the shell of their [`Feed`]s.
+//! Keeps the leases of one shard at the brokers. It is the shell of their [`Feed`]s.
 
 use std::cell::RefCell;
 use std::hash::{BuildHasher as _, RandomState};

@@ -1,4 +1,4 @@
-//! Keeps the link of a native client within the limits that all clients of a core share.
+//! Keeps the link of a native client within the limits that all clients of a shard share.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -39,7 +39,7 @@ impl Usage {
 }
 
 impl PeerLink {
-    /// How many frames may be passed to the core now.
+    /// How many frames may be passed to the shard now.
     pub(super) fn frames_allowed(&self, shell: &Shell, called: Option<Need>) -> usize {
         if !self.is_of_client() {
             return LINK_FRAMES_PER_BATCH;
@@ -106,7 +106,7 @@ impl PeerLink {
         self.account.backlog.set(self.usage.received_bytes.get());
     }
 
-    /// The core has got so many requests, with so many bytes.
+    /// The shard has got so many requests, with so many bytes.
     pub(super) fn note_requests(&self, shell: &Shell, count: usize, bytes: usize) {
         self.usage.requests.update(|it| it + count);
         self.usage.request_bytes.update(|it| it + bytes);

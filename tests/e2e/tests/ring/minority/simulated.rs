@@ -60,7 +60,7 @@ fn part(world: &mut World, minority: usize) {
     world.run_for(secs(15));
 }
 
-/// Looks up positions all round the ring, in all modes and on all cores. Returns the number of successes.
+/// Looks up positions all round the ring, in all modes and on all shards. Returns the number of successes.
 fn owners_named(world: &mut World, node: usize) -> usize {
     use LookupMode::{Cached, Iterative, Recursive, Traced};
     let names_owner = |number: &usize| {

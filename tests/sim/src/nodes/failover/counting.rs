@@ -121,17 +121,21 @@ impl Clients {
             return;
         }
         let node = self.gateways[self.dice.index(self.gateways.len())];
-        let core = self.dice.below(world.setup().cores.into()) as u8;
+        let shard = self.dice.below(world.setup().shards.into()) as u8;
         if self.is_filling {
             let key = Key::from_name(format!("long{}", number % LONG_KEYS));
-            world.ask(node, core, Asked::Key(Request::put(key, 0, vec![1; 4_000])));
+            world.ask(
+                node,
+                shard,
+                Asked::Key(Request::put(key, 0, vec![1; 4_000])),
+            );
         }
         self.connections += 1;
         let increment = Increment {
             number,
             connection: Connection {
                 node,
-                core,
+                shard,
                 number: self.connections,
             },
             since: world.now(),

@@ -1,5 +1,5 @@
 //! The requests of one connection on two keys of a slot, as the Redis server or a native client gives
-//! them to a core, and their answers.
+//! them to a shard, and their answers.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub(super) struct Pipeline {
     /// 1 for a rival, and otherwise 0.
     side: usize,
     steps: Vec<Step>,
-    /// The requests that the core has got. An open one counts as unknown.
+    /// The requests that the shard has got. An open one counts as unknown.
     pub(super) given: Vec<(Step, End)>,
     /// The positions of the open requests.
     open: BTreeMap<Ticket, usize>,

@@ -1,7 +1,7 @@
 //! Long pipelines in a ring of three, with one event each. The tests run the stories as they are,
 //! and `sim planted` runs them with the shortcuts that break the order.
 //!
-//! A story is played with both settings of `minority`, and through both cores of its gateways.
+//! A story is played with both settings of `minority`, and through both shards of its gateways.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -146,7 +146,7 @@ pub fn a_pipeline_keeps_its_order_at_a_kill() -> Outcome {
 }
 
 /// The owner stops in order while answers wait for room. Where the gateway inherits the slot, a granted
-/// request moves to another core, and must not hold its client's only grant there.
+/// request moves to another shard, and must not hold its client's only grant there.
 #[cfg(test)]
 fn a_pipeline_that_waits_for_room_outlasts_a_hand_over() -> Outcome {
     (0..24_u8).try_for_each(|seed| {
@@ -204,10 +204,10 @@ enum Via {
 
 fn play(gateways: &[Via], story: impl Fn(&mut Story) -> Outcome) -> Outcome {
     for via in gateways {
-        for (seed, (core, refuses)) in (0..).zip([(0, true), (1, true), (0, false), (1, false)]) {
-            Story::new(seed, *via, core, refuses, false)
+        for (seed, (shard, refuses)) in (0..).zip([(0, true), (1, true), (0, false), (1, false)]) {
+            Story::new(seed, *via, shard, refuses, false)
                 .and_then(|mut it| story(&mut it))
-                .map_err(|why| format!("via {via:?}, core {core}, refuse = {refuses}: {why}"))?;
+                .map_err(|why| format!("via {via:?}, shard {shard}, refuse = {refuses}: {why}"))?;
         }
     }
     Ok(())
@@ -218,13 +218,13 @@ impl Story {
     fn new(
         seed: u64,
         via: Via,
-        core: u8,
+        shard: u8,
         needs_majority: bool,
         has_scarce_room: bool,
     ) -> Result<Self, String> {
         let (mut setup, key) = (Setup::new(seed, NODES), Key::from_name("story"));
         (setup.slots, setup.doubt.needs_majority) = (vec![key.slot()], needs_majority);
-        let (home, mut world) = (key.slot().core(setup.cores), World::new(setup));
+        let (home, mut world) = (key.slot().shard(setup.shards), World::new(setup));
         world.work.is_charged = true;
         world.room.is_scarce = has_scarce_room;
         for node in 0..NODES {
@@ -237,8 +237,8 @@ impl Story {
             world,
             owner,
             connection: Connection {
-                node: (owner + usize::from(via == Via::Other) * (1 + usize::from(core))) % NODES,
-                core,
+                node: (owner + usize::from(via == Via::Other) * (1 + usize::from(shard))) % NODES,
+                shard,
                 number: 0,
             },
             rival_steps: Vec::new(),
@@ -306,7 +306,7 @@ impl Story {
         let mut rival = pipeline.rival(std::mem::take(&mut self.rival_steps));
         let of_rival = Connection {
             node: self.owner,
-            core: 0,
+            shard: 0,
             number: RIVAL,
         };
         while !pipeline.has_ended() || !rival.has_ended() {
@@ -341,8 +341,8 @@ impl Story {
     /// The number of batches that each node has written.
     fn batches(&self) -> [u64; NODES] {
         std::array::from_fn(|node| {
-            let cores = (0..self.world.setup().cores).filter_map(|it| self.world.core(node, it));
-            let batches = cores.map(|core| match core.shard().phase() {
+            let shards = (0..self.world.setup().shards).filter_map(|it| self.world.core(node, it));
+            let batches = shards.map(|core| match core.shard().phase() {
                 Phase::Open(log) => log.batches,
                 _ => 0,
             });
@@ -355,8 +355,8 @@ impl Story {
 fn await_write(world: &mut World, node: usize) {
     let limit = world.now() + Duration::from_secs(1);
     let is_writing = |world: &World| {
-        let mut cores = (0..world.setup().cores).filter_map(|it| world.core(node, it));
-        cores.any(|core| core.shard().writes_in_flight() > 0)
+        let mut shards = (0..world.setup().shards).filter_map(|it| world.core(node, it));
+        shards.any(|core| core.shard().writes_in_flight() > 0)
     };
     while !is_writing(world) && world.now() < limit {
         world.step();

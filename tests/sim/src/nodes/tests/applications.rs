@@ -42,7 +42,7 @@ fn trials(change: impl Fn(&mut Setup), run: impl Fn(&mut Trial)) {
         println!("seed {seed}");
         let mut dice = Dice::new(seed);
         let mut setup = Setup::new(seed, 3 + dice.index(2));
-        (setup.cores, setup.doubt.needs_majority) = (1 + dice.below(2) as u8, seed % 2 == 1);
+        (setup.shards, setup.doubt.needs_majority) = (1 + dice.below(2) as u8, seed % 2 == 1);
         setup.slots = BTreeSet::from_iter((0..TAGS).map(key).chain([HUB]).map(|it| it.slot()))
             .into_iter()
             .collect();
@@ -97,11 +97,11 @@ impl Trial {
         let nodes =
             Vec::from_iter((0..self.world.setup().nodes).filter(|it| Some(*it) != self.away));
         let tickets = Vec::from_iter(requests.into_iter().map(|request| {
-            let core = self.dice.below(self.world.setup().cores.into()) as u8;
+            let shard = self.dice.below(self.world.setup().shards.into()) as u8;
             self.world
                 .ask(
                     nodes[self.dice.index(nodes.len())],
-                    core,
+                    shard,
                     Asked::Key(request),
                 )
                 .unwrap()
@@ -324,9 +324,10 @@ fn copies_that_have_dropped_different_tombstones_get_in_sync() {
         for answer in trial.ask((0..TAGS).map(|it| Request::get(key(it))), false) {
             assert!(matches!(answer, Some(Answer::Absent(_))), "{answer:?}");
         }
-        let Setup { nodes, cores, .. } = *trial.world.setup();
-        for (node, core) in (0..nodes).flat_map(|node| (0..cores).map(move |core| (node, core))) {
-            let report = trial.world.core(node, core).unwrap().copies_report();
+        let Setup { nodes, shards, .. } = *trial.world.setup();
+        for (node, shard) in (0..nodes).flat_map(|node| (0..shards).map(move |shard| (node, shard)))
+        {
+            let report = trial.world.core(node, shard).unwrap().copies_report();
             assert_eq!(report.incomplete(), 0, "node {node}: {report:?}");
         }
     });

@@ -10,7 +10,7 @@ use crate::nodes::host::Input;
 #[test]
 fn a_census_finds_the_members_of_a_crawl_among_hosts_of_different_sizes() {
     let mut setup = Setup::new(0, SIZES.len());
-    setup.cores = 1;
+    setup.shards = 1;
     setup.slots.truncate(8);
     let world = &mut World::new(setup);
     for (node, size) in SIZES.into_iter().enumerate() {

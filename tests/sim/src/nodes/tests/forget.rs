@@ -149,25 +149,25 @@ fn wait_replaced(world: &mut World) {
 fn wait(world: &mut World, is_done: fn(&World) -> bool) {
     let until = world.now() + seconds(60);
     while !is_done(world) {
-        let reports = || Vec::from_iter(cores(world).map(Core::copies_report));
+        let reports = || Vec::from_iter(shards(world).map(Core::copies_report));
         assert!(world.now() < until, "{:?}", reports());
         world.run_for(seconds(1) / 4);
     }
 }
 
 fn is_in_sync(world: &World) -> bool {
-    let served: u64 = cores(world).map(|it| it.copies_report().served).sum();
+    let served: u64 = shards(world).map(|it| it.copies_report().served).sum();
     served == world.setup().slots.len() as u64
-        && cores(world).all(|it| it.copies_report().incomplete() == 0)
+        && shards(world).all(|it| it.copies_report().incomplete() == 0)
 }
 
 fn is_voter(world: &World, node: usize) -> bool {
-    cores(world).any(|it| it.group_hosts().contains(&world.names[node]))
+    shards(world).any(|it| it.group_hosts().contains(&world.names[node]))
 }
 
-fn cores(world: &World) -> impl Iterator<Item = &Core> {
+fn shards(world: &World) -> impl Iterator<Item = &Core> {
     let nodes = (0..world.setup().nodes).filter(|it| world.state(*it) == NodeState::Serving);
-    nodes.flat_map(move |node| (0..world.setup().cores).filter_map(move |it| world.core(node, it)))
+    nodes.flat_map(move |node| (0..world.setup().shards).filter_map(move |it| world.core(node, it)))
 }
 
 fn write(world: &mut World, value: u8) {

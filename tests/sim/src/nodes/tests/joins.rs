@@ -9,7 +9,7 @@ use super::{Setup, World, seconds};
 #[test]
 fn every_empty_slot_is_served_soon_after_many_joins() {
     let (mut setup, ms) = (Setup::new(10, 32), Duration::from_millis);
-    setup.cores = 1;
+    setup.shards = 1;
     setup.params.successors = 2;
     setup.finger_bits = 1;
     setup.doubt.needs_majority = true;
@@ -26,7 +26,7 @@ fn every_empty_slot_is_served_soon_after_many_joins() {
     world.run_to(seconds(14));
     assert_eq!(
         world
-            .cores()
+            .shards()
             .map(|it| it.doubt_report().in_doubt)
             .sum::<u64>(),
         0

@@ -10,7 +10,7 @@ use super::{Setup, World, ring, seconds, settle};
 #[test]
 fn each_slot_has_one_owner_soon_after_a_partition() {
     let mut setup = Setup::new(1, 6);
-    (setup.cores, setup.log, setup.doubt) = (1, None, DoubtRules::standard(false));
+    (setup.shards, setup.log, setup.doubt) = (1, None, DoubtRules::standard(false));
     setup.slots.retain(|it| it.number() % 8 == 0);
     let slots = setup.slots.len() as u64;
     let mut hosts = Vec::from_iter(0..6);
@@ -19,7 +19,8 @@ fn each_slot_has_one_owner_soon_after_a_partition() {
             .unwrap()
             .id()
     });
-    let served = |world: &World| -> u64 { world.cores().map(|it| it.copies_report().served).sum() };
+    let served =
+        |world: &World| -> u64 { world.shards().map(|it| it.copies_report().served).sum() };
 
     let mut world = ring(setup);
     world.run_for(seconds(10));

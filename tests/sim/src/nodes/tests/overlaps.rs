@@ -45,8 +45,8 @@ fn a_majority_serves_all_slots_soon_after_any_overlap() {
     for (seed, (order, pair)) in (0..).zip(cases) {
         if only.is_err() || only == Ok(seed) {
             println!("{}={seed}: {pair:?} {order:?}", harness::rounds::SEED);
-            let cores = 1 + (seed % 2) as u8;
-            let mut trial = Trial::new(seed, cores, 1_200 * usize::from(cores));
+            let shards = 1 + (seed % 2) as u8;
+            let mut trial = Trial::new(seed, shards, 1_200 * usize::from(shards));
             trial.play(order, pair);
             trial.heal();
         }
@@ -94,11 +94,11 @@ struct Trial {
 }
 
 impl Trial {
-    fn new(seed: u64, cores: u8, keys: usize) -> Self {
+    fn new(seed: u64, shards: u8, keys: usize) -> Self {
         let keys = (0..keys).map(|number| Key::from_name(format!("key{number}")));
         let keys = Vec::from_iter(keys);
         let mut setup = Setup::new(seed, HOSTS);
-        setup.cores = cores;
+        setup.shards = shards;
         setup.virtual_nodes = 4;
         setup.doubt.needs_majority = true;
         setup.repair_delay = seconds(30);
@@ -197,10 +197,10 @@ impl Trial {
 
     /// A host with full memory keeps its slots, and refuses their writes.
     fn is_owner_full(&self, key: &Key) -> bool {
-        let core = key.slot().core(self.world.setup().cores);
+        let shard = key.slot().shard(self.world.setup().shards);
         (0..HOSTS).any(|host| {
             self.faults[host] == Some(Fault::FullMemory)
-                && self.world.core(host, core).unwrap().serves(key)
+                && self.world.core(host, shard).unwrap().serves(key)
         })
     }
 }

@@ -14,7 +14,7 @@ use super::{Setup, World, seconds, settle};
 /// So many hosts with the ring of `chordite init` but few slots, and one more that has not started.
 fn at_rest(hosts: usize, virtual_nodes: u16, compares_clocks: bool) -> World {
     let mut setup = Setup::new(1, hosts + 1);
-    (setup.cores, setup.virtual_nodes) = (1, virtual_nodes);
+    (setup.shards, setup.virtual_nodes) = (1, virtual_nodes);
     (setup.params.successors, setup.params.virtual_nodes_max) = (16, 64);
     (setup.compares_clocks, setup.doubt.needs_majority) = (compares_clocks, true);
     setup.slots = Slot::all().step_by(1_024).collect();

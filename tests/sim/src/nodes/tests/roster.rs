@@ -17,7 +17,7 @@ fn rings_with(nodes: usize, change: fn(&mut Setup)) -> impl Iterator<Item = Worl
     (0..harness::rounds::sweep(2, 4)).map(move |seed| {
         println!("seed {seed}");
         let mut setup = Setup::new(seed, nodes);
-        (setup.cores, setup.doubt.needs_majority) = (2, seed % 2 == 1);
+        (setup.shards, setup.doubt.needs_majority) = (2, seed % 2 == 1);
         // The roster is about hosts, and each event costs time for every slot.
         setup.slots = Slot::all().step_by(17).collect();
         change(&mut setup);
@@ -126,8 +126,9 @@ fn a_host_that_cannot_dial_stops_no_slot_of_the_others_when_it_returns() {
         (0..2).for_each(|node| world.close_to(node, vec![2]));
         world.run_for(seconds(20));
         let served = |world: &World| {
-            let cores = (0..2).flat_map(|node| (0..2).map(move |core| (node, core)));
-            let reports = cores.map(|(node, core)| world.core(node, core).unwrap().copies_report());
+            let shards = (0..2).flat_map(|node| (0..2).map(move |shard| (node, shard)));
+            let reports =
+                shards.map(|(node, shard)| world.core(node, shard).unwrap().copies_report());
             reports.map(|it| it.served).sum::<u64>()
         };
         let all = world.setup().slots.len() as u64;
@@ -215,11 +216,11 @@ fn a_forgotten_host_is_not_dialled() {
         world.run_for(seconds(90));
         for _ in 0..30 {
             world.run_for(seconds(1));
-            for (node, core) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
-                let mut tried = world.core(node, core).unwrap().peers().states();
+            for (node, shard) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
+                let mut tried = world.core(node, shard).unwrap().peers().states();
                 assert!(
                     tried.all(|(host, _)| *host != world.names[2]),
-                    "{node}/{core}"
+                    "{node}/{shard}"
                 );
             }
         }

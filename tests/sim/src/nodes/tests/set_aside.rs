@@ -33,7 +33,7 @@ fn a_slot_is_served_after_the_only_member_of_its_group_has_set_its_copy_aside() 
     world.heal_all();
     world.start(0, &[1]);
     let is_void = |world: &World, slot: Slot| {
-        let core = world.core(0, slot.core(world.setup().cores));
+        let core = world.core(0, slot.shard(world.setup().shards));
         core.is_some_and(|it| it.shard().hard_state(slot).is_void)
     };
     let until = world.now() + seconds(60);
@@ -49,7 +49,7 @@ fn a_slot_is_served_after_the_only_member_of_its_group_has_set_its_copy_aside() 
     world.run_for(seconds(60));
     for number in 0..20 {
         assert!(matches!(get(&mut world, 0, number), Answer::Value(_)));
-        let core = key(number).slot().core(world.setup().cores);
-        assert!((0..2).all(|node| world.core(node, core).unwrap().doubt_report().in_doubt == 0));
+        let shard = key(number).slot().shard(world.setup().shards);
+        assert!((0..2).all(|node| world.core(node, shard).unwrap().doubt_report().in_doubt == 0));
     }
 }

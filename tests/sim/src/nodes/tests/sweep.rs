@@ -10,10 +10,10 @@ use proto::slot::Slot;
 
 use super::{Setup, World, ring, seconds};
 
-/// Hosts of one core with `minority = refuse`, and the slots of these keys.
+/// Hosts of one shard with `minority = refuse`, and the slots of these keys.
 fn hosts(count: usize, keys: &[Key]) -> World {
     let mut setup = Setup::new(1, count);
-    (setup.cores, setup.doubt.needs_majority) = (1, true);
+    (setup.shards, setup.doubt.needs_majority) = (1, true);
     setup.slots = keys.iter().map(Key::slot).collect();
     setup.slots.sort_unstable();
     setup.slots.dedup();

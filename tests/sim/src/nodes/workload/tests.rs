@@ -16,7 +16,7 @@ fn ring_of(seed: u64, needs_majority: bool) -> Run {
     let slots = swarm.setup.slots;
     swarm.setup = Setup {
         slots,
-        cores: 1,
+        shards: 1,
         ..Setup::new(seed, 3)
     };
     swarm.setup.doubt.needs_majority = needs_majority;

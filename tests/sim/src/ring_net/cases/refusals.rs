@@ -12,7 +12,7 @@ fn who_speaks_for_another_is_refused() {
     let other = peers[1].clone();
     let now = net.time();
     let reply = ReplyTo {
-        core: 0,
+        shard: 0,
         link: 1,
         request: RequestId(1),
     };

@@ -54,9 +54,9 @@ fn change(dice: &mut Dice) -> Request<Vec<u8>> {
 
 /// The values of a key on all hosts.
 fn copies(world: &World, key: Key) -> Vec<Record<'_>> {
-    let core = key.slot().core(world.setup().cores);
-    let cores = (0..world.setup().nodes).filter_map(|node| world.core(node, core));
-    let records = cores.filter_map(|it| it.shard().store().record(&key));
+    let shard = key.slot().shard(world.setup().shards);
+    let shards = (0..world.setup().nodes).filter_map(|node| world.core(node, shard));
+    let records = shards.filter_map(|it| it.shard().store().record(&key));
     records.filter(|it| it.value.is_some()).collect()
 }
 

@@ -70,9 +70,9 @@ struct Talk<'a> {
     drops_one_in: Option<u64>,
 }
 
-/// The runtime's part on one core.
+/// The runtime's part on one shard.
 struct Host {
-    core: u8,
+    shard: u8,
     feed: Feed,
     asked: Option<u64>,
     renew_at: Duration,
@@ -138,11 +138,11 @@ impl<'a> Talk<'a> {
             ..Subscriber::default()
         };
         let host = place.get_or_insert_with(|| {
-            let core = dice.below(world.setup().cores.into()) as u8;
-            let mut feed = Feed::new(HUB, Setup::name(node), core, dice.roll());
+            let shard = dice.below(world.setup().shards.into()) as u8;
+            let mut feed = Feed::new(HUB, Setup::name(node), shard, dice.roll());
             feed.set(&Topic::new(Topic::PATTERN, b"news*").unwrap(), 1);
             Host {
-                core,
+                shard,
                 feed,
                 asked: None,
                 renew_at: Duration::ZERO,
@@ -157,7 +157,7 @@ impl<'a> Talk<'a> {
         host.subscriber.seen_at = world.now();
         if host.asked.is_none() && (world.now() >= host.renew_at || host.feed.has_news()) {
             host.asked = world
-                .ask(node, host.core, Asked::Key(host.feed.request()))
+                .ask(node, host.shard, Asked::Key(host.feed.request()))
                 .map(|it| it.0);
         }
     }
@@ -166,12 +166,12 @@ impl<'a> Talk<'a> {
         let (Trial { world, dice, .. }, number) = (&mut *self.trial, self.messages.len());
         let topic = Topic::new(Topic::CHANNEL, format!("news{}", number % 3).as_bytes()).unwrap();
         let call = broker::call([b"publish", topic.as_bytes(), &(number as u64).to_le_bytes()]);
-        let (node, core) = (
+        let (node, shard) = (
             dice.index(self.hosts.len()),
-            dice.below(world.setup().cores.into()),
+            dice.below(world.setup().shards.into()),
         );
         if !world.is_paused(node)
-            && let Some(ticket) = world.ask(node, core as u8, Asked::Key(call))
+            && let Some(ticket) = world.ask(node, shard as u8, Asked::Key(call))
         {
             self.publishing.insert(ticket.0, number);
             self.messages.push(Message {
