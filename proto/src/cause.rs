@@ -5,9 +5,12 @@
 use crate::message::Failed;
 use crate::message::FailureCode::{self, Forbidden, Invalid};
 
+/// The reason for a failure, as far as its code and its text tell it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cause {
+    /// The owner does not know the command.
     UnknownCommand,
+    /// A script has called a command that the owner does not know.
     UnknownScriptCommand,
     /// The keys lie in several slots.
     CrossSlot,
@@ -17,13 +20,17 @@ pub enum Cause {
     FlushForbidden,
     /// The ring needs `chordite upgrade`.
     OldFormat,
+    /// The command exceeds its limit of bytes.
     CommandTooLong,
+    /// The value exceeds `value_max`.
     ValueTooLong,
     /// A script or a transaction exceeds a limit of the owner.
     StepTooLarge,
     /// A command or a transaction exceeds a limit of the gateway.
     RequestTooLarge,
+    /// A program has used up its time.
     TimeLimit,
+    /// The key has a value of another type.
     WrongType,
     /// The peer does not accept this certificate.
     Certificate,
@@ -32,6 +39,7 @@ pub enum Cause {
 }
 
 impl Cause {
+    /// Finds the cause by the text, among those with the same code.
     pub fn of(failed: &Failed) -> Self {
         Self::find(&failed.reason, |it| it.code() == failed.code)
             .unwrap_or(Self::General(failed.code))
@@ -52,6 +60,7 @@ impl Cause {
         Self::find(reason, |it| it == Self::Certificate)
     }
 
+    /// The code under which the failure travels.
     pub fn code(self) -> FailureCode {
         self.row().1
     }
@@ -87,6 +96,7 @@ pub fn is_outcome_unknown(text: &str) -> bool {
     Cause::of_reply(text) == Some(Cause::General(FailureCode::Unknown))
 }
 
+/// The refusal of a value of so many `bytes`.
 #[cold]
 pub fn value_too_long(value_max: usize, bytes: usize) -> Failed {
     Failed {
@@ -111,6 +121,7 @@ pub fn room_lacked(failed: &Failed) -> Option<usize> {
 
 const LACKS_ROOM: &str = "nothing was changed, because the answer needs room for so many bytes: ";
 
+/// The text that Redis has for [`Cause::WrongType`].
 pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
 /// A cause, its code, its first word for Redis clients, and a text that all its errors contain.

@@ -37,7 +37,7 @@ pub const DHT_GET: u16 = 651;
 /// Type of a SUCCESS.
 pub const DHT_SUCCESS: u16 = 652;
 /// Type of a FAILURE.
-pub const DHT_FAILURE: u16 = 653;
+const DHT_FAILURE: u16 = 653;
 
 /// Largest message in bytes that `size` can express.
 pub const MESSAGE_BYTES_MAX: usize = u16::MAX as usize;

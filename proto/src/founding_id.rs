@@ -109,7 +109,7 @@ impl FoundingId {
 
     /// The request id of a Hello that tells this founding.
     #[must_use]
-    pub fn request_id(founding: Option<Self>) -> RequestId {
+    pub(crate) fn request_id(founding: Option<Self>) -> RequestId {
         RequestId(founding.map_or(0, |it| it.0.get()))
     }
 }
@@ -190,7 +190,7 @@ impl OtherFounding {
 
     /// The same error as the peer sees it.
     #[must_use]
-    pub const fn reversed(self) -> Self {
+    pub(crate) const fn reversed(self) -> Self {
         Self {
             ours: self.theirs,
             theirs: self.ours,

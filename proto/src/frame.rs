@@ -110,7 +110,7 @@ impl Header {
     /// Length of the whole frame in bytes.
     #[inline]
     #[must_use]
-    pub const fn frame_len(&self) -> usize {
+    pub(crate) const fn frame_len(&self) -> usize {
         HEADER_BYTES.saturating_add(self.body_len as usize)
     }
 }

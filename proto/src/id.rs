@@ -9,7 +9,7 @@ use std::fmt;
 use sha2::{Digest, Sha256};
 
 /// Number of bits of an [`Id`].
-pub const ID_BITS: u32 = 256;
+pub(crate) const ID_BITS: u32 = 256;
 
 /// A position on the circle: a big-endian unsigned integer modulo 2^256.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]

@@ -138,7 +138,7 @@ impl Kademlia {
     }
 
     /// Sets the nodes to join through. Without any, the node does no upkeep.
-    pub fn set_seeds(&mut self, seeds: Vec<Peer>) {
+    pub(crate) fn set_seeds(&mut self, seeds: Vec<Peer>) {
         if self.seeds.is_empty() {
             self.joins = (JOINS, Duration::ZERO);
         }

@@ -22,12 +22,12 @@ pub const fn program_bytes_max(value_max: usize) -> usize {
 /// Largest body of a frame in a ring with this `value_max`. One above [`FRAME_BODY_BYTES_MAX`]
 /// travels in chunks.
 #[must_use]
-pub const fn frame_body_bytes_max(value_max: usize) -> usize {
+pub(crate) const fn frame_body_bytes_max(value_max: usize) -> usize {
     FRAME_BODY_BYTES_MAX + value_max.saturating_sub(VALUE_BYTES_MAX)
 }
 
 /// Longest program in any ring.
-pub const LONG_PROGRAM_BYTES_MAX: usize = program_bytes_max(LONG_VALUE_BYTES_MAX);
+pub(crate) const LONG_PROGRAM_BYTES_MAX: usize = program_bytes_max(LONG_VALUE_BYTES_MAX);
 
 /// Largest body of a frame in any ring.
 pub const LONG_FRAME_BODY_BYTES_MAX: usize = frame_body_bytes_max(LONG_VALUE_BYTES_MAX);
@@ -43,10 +43,10 @@ pub const PATTERN_BYTES_MAX: usize = 1024;
 pub const FRAME_BODY_BYTES_MAX: usize = VALUE_BYTES_MAX + 64 * 1024;
 
 /// Largest `host:port` in bytes: 255 for a DNS name, a colon, five digits, two brackets.
-pub const NODE_NAME_BYTES_MAX: usize = 263;
+pub(crate) const NODE_NAME_BYTES_MAX: usize = 263;
 
 /// Largest ring name in bytes.
-pub const RING_NAME_BYTES_MAX: usize = 64;
+pub(crate) const RING_NAME_BYTES_MAX: usize = 64;
 
 /// Most virtual nodes of one host that a ring may allow.
 pub const VIRTUAL_NODES_MAX: u16 = 256;
@@ -61,14 +61,14 @@ pub const PEERS_IN_MESSAGE_MAX: usize = 256;
 pub const REPLICATION_MAX: u8 = 16;
 
 /// Longest reason in bytes that a refusal or a failure carries.
-pub const REASON_BYTES_MAX: usize = 512;
+pub(crate) const REASON_BYTES_MAX: usize = 512;
 
 /// Most bytes of TLS, certificate chains included, that a peer may send until its Hello is
 /// accepted.
-pub const HANDSHAKE_BYTES_MAX: usize = 64 * 1024;
+pub(crate) const HANDSHAKE_BYTES_MAX: usize = 64 * 1024;
 
 /// Largest body of a Hello or Refuse in bytes.
-pub const HELLO_BYTES_MAX: usize = 1024;
+pub(crate) const HELLO_BYTES_MAX: usize = 1024;
 
 const _: () = assert!(HELLO_BYTES_MAX > NODE_NAME_BYTES_MAX + RING_NAME_BYTES_MAX + 64);
 const _: () = assert!(HELLO_BYTES_MAX > REASON_BYTES_MAX + 64);

@@ -212,7 +212,7 @@ impl Link {
 
     /// Like `write_frames`, for callers that collect many frames themselves. These are encrypted at
     /// once if possible, which saves a copy.
-    pub fn seal_frames(&mut self, frames: &[u8]) {
+    fn seal_frames(&mut self, frames: &[u8]) {
         if self.is_ready() && self.is_open() && self.outbox.is_empty() {
             self.seal(frames);
         } else {

@@ -3,20 +3,27 @@
 
 use crate::label::Kind;
 
+/// The type of a value, as clients and logs know it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Payload {
+    /// Any bytes.
     String,
+    /// Fields with their values.
     Hash,
     /// A hash whose first entry is deleted. Malformed bytes count as one too.
     SparseHash,
+    /// Members without an order.
     Set,
+    /// Members with their scores.
     SortedSet,
+    /// Elements in their order.
     List,
     /// A change of an earlier value. It occurs only in logs and streams.
     Delta,
 }
 
 impl Payload {
+    /// Reads the type from the label and the first bytes of a value.
     #[inline]
     pub fn of(kind: Kind, value: &[u8]) -> Self {
         match (kind, value) {
@@ -49,6 +56,7 @@ impl Payload {
         }
     }
 
+    /// Whether only format 5 can store the type.
     pub const fn needs_format_5(self) -> bool {
         !matches!(self, Self::String | Self::Hash)
     }

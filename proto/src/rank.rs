@@ -100,7 +100,7 @@ impl Rank {
 }
 
 /// Bytes of an encoded rank.
-pub const RANK_BYTES: usize = 25;
+pub(crate) const RANK_BYTES: usize = 25;
 
 /// The end of a tombstone that makes a host forget the record of its key, and hides no other one.
 /// No real record ends in 1970.

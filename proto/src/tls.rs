@@ -39,7 +39,7 @@ use crate::work::{self, Proof};
 pub use trust::{Chain, Revoked, Trust};
 
 /// The protocol both sides name in the handshake.
-pub const ALPN: &[u8] = b"chordite/1";
+pub(crate) const ALPN: &[u8] = b"chordite/1";
 
 /// The PEM texts in the identity files of a node or client.
 #[derive(Clone)]
@@ -375,4 +375,4 @@ const UNKNOWN_KEY: &str = "it is damaged or of a type that is not supported, suc
                            on P-256 or P-384, Ed25519, or RSA with 2,048 to 4,096 bits";
 const PRIVATE_KEY: &str = "private key";
 pub(crate) const CERTIFICATE: &str = "certificate";
-pub(crate) const CA_CERTIFICATE: &str = "CA certificate";
+const CA_CERTIFICATE: &str = "CA certificate";

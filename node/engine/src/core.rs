@@ -409,7 +409,7 @@ impl Core {
     }
 
     /// Notes the zone of a host, which it tells when a link to it is up.
-    pub fn handle_zone(&mut self, name: &NodeName, zone: Zone, now: Now) {
+    pub(crate) fn handle_zone(&mut self, name: &NodeName, zone: Zone, now: Now) {
         self.now = now;
         self.owner.handle_zone(name, zone, now);
         if let Some(roster) = &mut self.roster {

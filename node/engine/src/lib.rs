@@ -78,5 +78,6 @@ pub mod request;
 pub mod scan;
 pub mod standstill;
 mod sweep;
+#[expect(missing_docs, reason = "only tests and benchmarks use it")]
 pub mod testnet;
 pub mod values;

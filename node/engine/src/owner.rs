@@ -595,7 +595,7 @@ impl Owner {
 
     /// The number of requests that wait for the disk: those of this node's clients, and all.
     #[must_use]
-    pub fn waits_len(&self) -> (usize, usize) {
+    pub(crate) fn waits_len(&self) -> (usize, usize) {
         let clients = self.replies.terms().filter(|it| it.asker.is_client());
         (clients.count(), self.replies.len)
     }

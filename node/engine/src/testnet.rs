@@ -47,12 +47,12 @@ pub struct TestNet {
     /// A test has taken frames off the wire, so a broken rule need not be a shard's fault.
     is_tampered: bool,
     /// No mail finds room in any mailbox.
-    pub are_mailboxes_full: bool,
+    pub(crate) are_mailboxes_full: bool,
     /// Whether reads visit the shards that have no turn. Otherwise all of them are mailed.
     pub has_visits: bool,
     /// Whether a request of this host and kind does not arrive. One on keys may arrive later.
     pub delays: Option<fn(usize, u8) -> bool>,
-    pub delayed_requests: Vec<Sent>,
+    pub(crate) delayed_requests: Vec<Sent>,
 }
 
 /// A host, and one of its shards.

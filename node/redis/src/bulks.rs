@@ -88,7 +88,7 @@ pub(super) fn nest(out: &mut Vec<u8>, items: &[&[u8]]) {
 
 /// The length of an item with so many bytes of content.
 #[inline]
-pub(super) const fn encoded_bytes(content: usize) -> usize {
+const fn encoded_bytes(content: usize) -> usize {
     match content.checked_ilog10() {
         Some(further_digits) => BULK_BYTES_MIN + further_digits as usize + content,
         None => BULK_BYTES_MIN,

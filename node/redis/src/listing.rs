@@ -127,7 +127,7 @@ fn key_at(any: Key, cursor: u64, fill: u8) -> Key {
 }
 
 /// The error in the other databases.
-pub(super) const NEEDS_ONE_SLOT: &str = "CROSSSLOT a script can list keys only in the databases 16 to 31, which lie in one slot each: put one of these numbers into the client's URL";
+const NEEDS_ONE_SLOT: &str = "CROSSSLOT a script can list keys only in the databases 16 to 31, which lie in one slot each: put one of these numbers into the client's URL";
 
 /// The offset of the hash in a key outside database 0.
 const HASH_AT: usize = 11;

@@ -8,7 +8,7 @@
 
 pub(crate) mod context;
 pub(crate) mod credit;
-pub(crate) mod floor_table;
+mod floor_table;
 pub(crate) mod hang;
 pub(crate) mod pace;
 pub(crate) mod placement;

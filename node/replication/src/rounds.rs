@@ -12,7 +12,7 @@ pub(crate) mod promises;
 mod quorum;
 #[cfg(test)]
 mod tests;
-pub(crate) mod voters;
+mod voters;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{Hash, Hasher};

@@ -84,7 +84,7 @@ pub(crate) struct DiskWait {
 
 impl DiskWait {
     /// Any progress of the disk ends this wait.
-    pub(crate) const NEXT: Self = Self {
+    const NEXT: Self = Self {
         lsn: Lsn(0),
         ticket: 0,
     };
@@ -141,7 +141,7 @@ impl SlotState {
     }
 
     /// Whether no other host has a part in the slot, apart from the replicas.
-    pub(crate) fn is_private(&self) -> bool {
+    fn is_private(&self) -> bool {
         self.learners.is_empty()
             && self
                 .leadership
@@ -204,7 +204,7 @@ impl SlotState {
 
     /// Whether a change of the ring may give this slot work. A replica without any timer counts too, because it plans
     /// its first offer only once the ring has other hosts.
-    pub(crate) fn is_of_interest(&self) -> bool {
+    fn is_of_interest(&self) -> bool {
         self.leadership.has_duty() || self.follower.next_due().is_none()
     }
 
@@ -509,7 +509,7 @@ impl SlotState {
 
     /// Claims the slot anew. A host that the ring does not name does so too, because no other host may know where the
     /// records are.
-    pub(crate) fn reclaim(&mut self, cx: &mut Context<'_>) {
+    fn reclaim(&mut self, cx: &mut Context<'_>) {
         self.stop(cx);
         self.claim(cx);
     }

@@ -85,7 +85,7 @@ pub(super) fn router(node: Arc<Node>) -> Router {
 }
 
 /// The pages at `http_address` while it lacks TLS or a password.
-pub(super) fn values_router(node: Arc<Node>) -> Router {
+fn values_router(node: Arc<Node>) -> Router {
     Router::new()
         .route("/livez", get(livez))
         .route("/kv/{*key}", kv::methods())
@@ -366,7 +366,7 @@ fn name_in(path: &str) -> Vec<u8> {
     percent_decode_str(path.splitn(3, '/').nth(2).unwrap_or_default()).collect()
 }
 
-pub(super) fn parse_key(text: &[u8], is_hex: bool) -> Result<Key, Refusal> {
+fn parse_key(text: &[u8], is_hex: bool) -> Result<Key, Refusal> {
     if !is_hex {
         return Ok(Key::from_name(text));
     }
@@ -476,7 +476,7 @@ async fn wrong_method() -> Refusal {
     )
 }
 
-pub(super) fn bad(why: &str) -> Refusal {
+fn bad(why: &str) -> Refusal {
     Refusal(StatusCode::BAD_REQUEST, why.into())
 }
 

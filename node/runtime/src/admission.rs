@@ -47,7 +47,7 @@ pub(crate) mod fair_queue;
 pub(crate) mod loan;
 pub(crate) mod rate_limits;
 pub(crate) mod ready_queue;
-pub(crate) mod request_pool;
+mod request_pool;
 pub(crate) mod share;
 
 use std::rc::Rc;
@@ -116,7 +116,7 @@ impl Admission {
     }
 
     /// The free requests that no client waits for.
-    pub(crate) fn spare_requests(&self) -> usize {
+    fn spare_requests(&self) -> usize {
         self.requests
             .free()
             .saturating_sub(self.ready.clients().requests)

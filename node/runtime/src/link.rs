@@ -206,7 +206,7 @@ impl Links {
     }
 
     /// Call this when a dialled link has ended. The engine paces the next attempts.
-    pub(crate) fn remove_dialled(&self, name: &NodeName) {
+    fn remove_dialled(&self, name: &NodeName) {
         self.dialled.borrow_mut().remove(name);
     }
 

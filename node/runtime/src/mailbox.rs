@@ -130,13 +130,13 @@ impl<M> MailPort<M> {
 
     /// Notes that the shard's thread is awake. Others need not wake it, because it looks for mail
     /// before it sleeps.
-    pub fn stay_awake(&self) {
+    pub(crate) fn stay_awake(&self) {
         self.sleep_state().is_asleep.store(false, Ordering::Relaxed);
     }
 
     /// Notes that the shard's thread may sleep from now on. If mail has arrived in the meantime,
     /// wakes the task that receives it.
-    pub fn may_sleep(&self) {
+    pub(crate) fn may_sleep(&self) {
         self.sleep_state().is_asleep.store(true, Ordering::Relaxed);
         // Pairs with the fence of a shard that wakes others: either this shard sees the mail below, or the
         // other one sees that this shard sleeps.
@@ -164,7 +164,8 @@ impl<M> MailPort<M> {
 
     /// The number of mails by which other shards are far behind. A waiting task is woken when one catches up.
     #[must_use]
-    pub fn backlog(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn backlog(&self) -> usize {
         let waiting = self.outboxes.iter().map(|(it, _)| it.len());
         waiting.map(|it| it.saturating_sub(self.usual)).sum()
     }

@@ -110,7 +110,7 @@ pub(crate) struct Retirement {
     /// Other nodes have all its values.
     pub(crate) done: Notify,
     /// A signal ends the node although it still has values to move.
-    pub(crate) cut_short: Notify,
+    cut_short: Notify,
     /// Set if the node has begun to leave because the check of the other hosts took too long.
     pub(crate) warning: OnceLock<String>,
 }
@@ -147,11 +147,11 @@ impl Phase {
 /// A node whose workers run, and everything that is needed to finish its start and to stop it.
 pub(crate) struct Started {
     pub(crate) node: Arc<Node>,
-    pub(crate) workers: Vec<JoinHandle<()>>,
+    workers: Vec<JoinHandle<()>>,
     /// Disconnected when all workers have ended.
     pub(crate) lost: flume::Receiver<()>,
     pub(crate) http: Vec<(Service, TcpListener)>,
-    pub(crate) startup: Startup,
+    startup: Startup,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -315,7 +315,7 @@ impl Node {
         Arc::clone(&current.unwrap_or_else(PoisonError::into_inner))
     }
 
-    pub(super) fn set_current(&self, current: Arc<Current>) {
+    fn set_current(&self, current: Arc<Current>) {
         let place = self.current.write();
         *place.unwrap_or_else(PoisonError::into_inner) = current;
         self.renewed.notify_waiters();
@@ -344,7 +344,7 @@ impl Node {
             .clone()
     }
 
-    pub(crate) fn set_phase(&self, phase: Phase) {
+    fn set_phase(&self, phase: Phase) {
         *self.phase.lock().unwrap_or_else(PoisonError::into_inner) = phase;
     }
 

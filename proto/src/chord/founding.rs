@@ -88,6 +88,7 @@ pub enum FoundingRule {
 /// The hosts that were looking for a ring too, at the moment when this one became a member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Joiners {
+    /// These hosts are expected to join soon.
     pub hosts: BTreeSet<NodeName>,
     /// The host that had this one's vote, and so has probably founded the ring.
     pub founder: Option<NodeName>,
@@ -99,7 +100,9 @@ pub enum Seconding {
     /// The host is no such founder.
     #[default]
     Needless,
+    /// Its slots serve no request yet.
     Awaited,
+    /// They have had a second host, or an operator has ended the wait.
     Over,
 }
 

@@ -19,7 +19,7 @@ use super::{LookupResult, Phase};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Joining {
     /// Join through this host, because another of its virtual nodes is in the ring.
-    pub(super) beside: bool,
+    beside: bool,
     /// The host decides whether to start a ring, see `founding`.
     pub(super) is_led: bool,
     /// A host that is known to be a member, for the next attempt.

@@ -264,7 +264,7 @@ impl Chord {
 
     /// This member as a part of the routing view.
     #[must_use]
-    pub fn own_member(&self) -> OwnMember {
+    pub(crate) fn own_member(&self) -> OwnMember {
         OwnMember {
             me: self.me.clone(),
             predecessor: self.predecessor.clone(),

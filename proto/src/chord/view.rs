@@ -188,7 +188,11 @@ impl RoutingView {
     }
 
     /// The last usable member of another node before `target`.
-    pub fn closest_preceding(&self, target: &Id, usable: impl Fn(&Peer) -> bool) -> Option<&Peer> {
+    pub(crate) fn closest_preceding(
+        &self,
+        target: &Id,
+        usable: impl Fn(&Peer) -> bool,
+    ) -> Option<&Peer> {
         let split = self.hops.partition_point(|hop| hop.id() < *target);
         let (below, above) = self.hops.split_at(split);
         let mut back = below.iter().rev().chain(above.iter().rev());
@@ -213,7 +217,7 @@ impl RoutingView {
     /// - The lookup has gone past `target` to a member of this node, because another one has joined
     ///   in between. It then goes back over predecessors. This happens only within a few gaps and
     ///   each step is strictly nearer, so there is no loop.
-    pub fn next_step(
+    pub(crate) fn next_step(
         &self,
         target: &Id,
         rule: StepRule,
@@ -261,7 +265,7 @@ impl RoutingView {
     /// between `target` and the next member of this node, the sender has taken that member for the
     /// owner. `first` is the sender's first member, which this view may not contain.
     #[must_use]
-    pub fn came_past(&self, target: &Id, sender: &NodeName, first: Option<&Peer>) -> bool {
+    pub(crate) fn came_past(&self, target: &Id, sender: &NodeName, first: Option<&Peer>) -> bool {
         let Some(own) = self.member_after(target) else {
             return false;
         };
@@ -300,7 +304,7 @@ impl RoutingView {
 
     /// Most hops a lookup may take: 2·log2 N + s, with N estimated from the neighbours.
     #[must_use]
-    pub fn hop_limit(&self, len_max: usize) -> u16 {
+    pub(crate) fn hop_limit(&self, len_max: usize) -> u16 {
         let log2 = self.own.iter().map(|own| own.log2_members(len_max)).max();
         let limit = 2 * log2.unwrap_or(0) as usize + len_max;
         u16::try_from(limit).unwrap_or(u16::MAX).max(HOP_LIMIT_MIN)

@@ -184,7 +184,7 @@ pub const fn is_on_key(kind: u8) -> bool {
 /// Whether messages of this kind have names of keys. Nodes send them only in an upgraded ring.
 #[inline]
 #[must_use]
-pub const fn is_labelled(kind: u8) -> bool {
+pub(crate) const fn is_labelled(kind: u8) -> bool {
     matches!(kind, LABELLED_REQUEST | LABELLED_ASK | LABELLED_REPLY)
 }
 
@@ -199,7 +199,7 @@ pub const fn is_on_copies(kind: u8) -> bool {
 
 /// Whether the receiver of such a request has to know that the ring keeps ranks.
 #[must_use]
-pub const fn needs_ranks(kind: u8) -> bool {
+const fn needs_ranks(kind: u8) -> bool {
     matches!(kind, RANKED_ASK | RANKED_APPEND | PROBES | ROUND_PROBE)
 }
 

@@ -266,7 +266,7 @@ impl Response {
 impl CopyInfo {
     /// The account of a host with memberships.
     #[must_use]
-    pub const fn with_hard_state(holding: Box<Holding>, rank: Option<Rank>) -> Self {
+    pub(crate) const fn with_hard_state(holding: Box<Holding>, rank: Option<Rank>) -> Self {
         Self {
             holding,
             has_hard_state: true,

@@ -60,17 +60,20 @@ pub struct Scan {
 /// The values that a scan lists. Its bytes are the fields `database` and `kind` of a [`Scan`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ScanFilter {
+    /// The only database that is listed.
     pub database: u8,
     /// The only type that is listed: its kind, and its number among the types of that kind.
     only: Option<(Kind, u8)>,
 }
 
 impl ScanFilter {
+    /// Admits the values of a database, of one type or of all.
     pub fn new(database: u8, only: Option<Payload>) -> Self {
         let only = only.map(Self::number);
         Self { database, only }
     }
 
+    /// Reads the two fields of a scan.
     pub fn decode(database: u8, kind: Option<Kind>) -> Self {
         Self {
             database: database % ALL_DATABASES,
@@ -78,11 +81,13 @@ impl ScanFilter {
         }
     }
 
+    /// The two fields of a scan.
     pub fn encode(self) -> (u8, Option<Kind>) {
         let (kind, number) = self.only.unzip();
         (self.database + number.unwrap_or(0) * ALL_DATABASES, kind)
     }
 
+    /// Whether values of this type are listed.
     pub fn admits(self, payload: Payload) -> bool {
         self.only.is_none_or(|it| it == Self::number(payload))
     }

@@ -14,7 +14,7 @@ pub struct Write {
     /// write.
     pub seq: u64,
     /// Whether the write deletes the value.
-    pub is_delete: bool,
+    pub(crate) is_delete: bool,
 }
 
 /// The result of a read.
@@ -47,7 +47,7 @@ pub struct Entry {
 impl Entry {
     /// A key of a ring that was never written.
     #[must_use]
-    pub fn in_ring() -> Self {
+    pub(crate) fn in_ring() -> Self {
         Self {
             may_repeat: true,
             ..Self::new()
@@ -104,7 +104,7 @@ impl Entry {
 
     /// Notes that a delete found no value. The key must have been without one, and the delete
     /// changed nothing.
-    pub fn nothing_to_delete(&mut self, write: Write) -> Result<(), String> {
+    pub(crate) fn nothing_to_delete(&mut self, write: Write) -> Result<(), String> {
         self.refuse(write);
         if self.overtaken.contains(&write) {
             return Ok(());

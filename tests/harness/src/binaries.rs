@@ -27,7 +27,7 @@ pub fn workspace_dir() -> &'static Path {
 }
 
 #[must_use]
-pub fn target_dir() -> PathBuf {
+pub(crate) fn target_dir() -> PathBuf {
     let profile = profile_dir();
     profile
         .parent()

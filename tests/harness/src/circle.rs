@@ -55,7 +55,7 @@ impl Circle {
 
     /// The first difference between the nodes `live` and one ideal ring.
     #[must_use]
-    pub fn flaw(&self, live: &[usize]) -> Option<String> {
+    pub(crate) fn flaw(&self, live: &[usize]) -> Option<String> {
         let members = self.members(live);
         live.iter().find_map(|index| {
             let flaw = self.node_flaw(&members, *index);

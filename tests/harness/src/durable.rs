@@ -57,7 +57,7 @@ impl Durable {
     }
 
     /// Like `launch`; `prepare` may add to the command.
-    pub fn launch_with(&mut self, prepare: impl FnOnce(&mut Command)) -> &mut Serve {
+    fn launch_with(&mut self, prepare: impl FnOnce(&mut Command)) -> &mut Serve {
         assert!(self.node.is_none(), "the node runs already");
         self.node.insert(self.plan.clone().start_with(prepare))
     }
@@ -118,7 +118,7 @@ impl Durable {
     }
 
     /// Like `client`, but returns the error when the node refuses the link.
-    pub fn try_client(&self) -> Result<Native, String> {
+    fn try_client(&self) -> Result<Native, String> {
         let (name, addr) = (self.plan.name(), self.plan.at(1));
         let addr = addr.parse().expect("a valid address");
         Native::dial_with(addr, &self.link, &self.own.hello.params, Some(&name))

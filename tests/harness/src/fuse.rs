@@ -17,7 +17,7 @@ use rustix::io::Errno;
 #[derive(Clone, Debug)]
 pub struct Request {
     /// The number that the answer has to repeat.
-    pub unique: u64,
+    pub(crate) unique: u64,
     /// The file or folder it is about.
     pub node: u64,
     pub call: Call,
@@ -231,7 +231,7 @@ pub fn entry(node: u64, found: &Metadata) -> Vec<u8> {
 
 /// The answer with the attributes alone.
 #[must_use]
-pub fn attributes(node: u64, found: &Metadata) -> Vec<u8> {
+pub(crate) fn attributes(node: u64, found: &Metadata) -> Vec<u8> {
     let mut body = vec![0; 16];
     body.extend(attr(node, found));
     body
@@ -256,7 +256,7 @@ pub fn written(bytes: usize) -> Vec<u8> {
 
 /// The answer to `Statistics`: all blocks and free blocks of 4,096 bytes.
 #[must_use]
-pub fn statistics(all: u64, free: u64) -> Vec<u8> {
+pub(crate) fn statistics(all: u64, free: u64) -> Vec<u8> {
     let mut body = Vec::new();
     for word in [all, free, free, 1 << 20, 1 << 20] {
         body.extend(word.to_ne_bytes());
@@ -270,7 +270,7 @@ pub fn statistics(all: u64, free: u64) -> Vec<u8> {
 
 /// One entry of a folder. The kernel asks for the next entries with `place` as offset.
 #[must_use]
-pub fn folder_entry(place: u64, name: &OsStr, is_folder: bool) -> Vec<u8> {
+pub(crate) fn folder_entry(place: u64, name: &OsStr, is_folder: bool) -> Vec<u8> {
     let kind: u32 = if is_folder { 4 } else { 8 };
     let mut body = Vec::new();
     // The inode number is unknown until the kernel looks the name up.
@@ -328,4 +328,4 @@ impl Fields<'_> {
 }
 
 /// Largest write that the kernel passes on in one request.
-pub const WRITE_BYTES_MAX: u32 = 1 << 20;
+pub(crate) const WRITE_BYTES_MAX: u32 = 1 << 20;

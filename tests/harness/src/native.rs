@@ -82,7 +82,7 @@ impl Native {
 
     /// Like `dial`, with a prepared configuration, for tests that dial often. Messages are
     /// decoded with the parameters in the peer's Hello.
-    pub fn dial_with(
+    pub(crate) fn dial_with(
         addr: SocketAddr,
         config: &Arc<LinkConfig>,
         _params: &RingParams,

@@ -103,7 +103,7 @@ impl Process {
     }
 
     /// Adds a log file whose last lines are printed if the test fails.
-    pub fn watch_log(&mut self, log: PathBuf) {
+    pub(crate) fn watch_log(&mut self, log: PathBuf) {
         self.logs.push(log);
     }
 

@@ -13,7 +13,7 @@ pub fn chordite() -> Option<PathBuf> {
 }
 
 /// The program `chordite` of a revision. Without its history in git, the test is skipped.
-pub fn of_revision(revision: &str) -> Option<PathBuf> {
+fn of_revision(revision: &str) -> Option<PathBuf> {
     let all = binaries::target_dir().join("released");
     let dir = all.join(revision);
     fs::create_dir_all(&dir).expect("the target folder is writable");

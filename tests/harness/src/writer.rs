@@ -233,7 +233,7 @@ impl Writer {
     /// A writer in a ring. There, a write with an unknown outcome may still reach an owner later,
     /// so the writer replaces its key by a new one. `doubt` tells which answers prove nothing.
     #[must_use]
-    pub fn in_ring(name: &str, mix: Mix, seed: u64, doubt: &Arc<Doubt>) -> Self {
+    pub(crate) fn in_ring(name: &str, mix: Mix, seed: u64, doubt: &Arc<Doubt>) -> Self {
         Self {
             entries: entries(name, mix, true),
             doubt: Some(Arc::clone(doubt)),

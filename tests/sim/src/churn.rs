@@ -8,7 +8,7 @@
 //! at or after the position. A
 //! lookup does not count if the node that asked crashes first.
 
-pub mod chapters;
+pub(crate) mod chapters;
 pub mod collapse;
 mod figures;
 pub(crate) mod ring;
@@ -37,7 +37,7 @@ pub struct Setting {
     pub lookups: u64,
     pub seed: u64,
     /// Also run Kademlia.
-    pub model: bool,
+    pub(crate) model: bool,
 }
 
 impl Setting {
@@ -83,7 +83,7 @@ impl Setting {
 pub struct Row {
     pub setting: Setting,
     /// Production nodes; a failed lookup is retried for up to five seconds.
-    pub retried: Figures,
+    retried: Figures,
     /// Production nodes; one attempt per lookup.
     pub single: Figures,
     /// Traffic of a production node.
@@ -91,9 +91,9 @@ pub struct Row {
     /// Kademlia; a failed lookup is retried for up to five seconds.
     pub kademlia: Figures,
     /// Kademlia; one attempt per lookup.
-    pub kademlia_single: Figures,
+    kademlia_single: Figures,
     /// Traffic of a node with Kademlia.
-    pub kademlia_costs: Costs,
+    kademlia_costs: Costs,
 }
 
 /// Measures one setting. `progress` gets the number of lookups that have ended since its last call.

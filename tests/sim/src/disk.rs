@@ -130,7 +130,7 @@ impl SimDisk {
 
     /// Describes a job in progress.
     #[must_use]
-    pub fn name_of(&self, index: usize) -> String {
+    pub(crate) fn name_of(&self, index: usize) -> String {
         describe(&self.flights[index].job.op)
     }
 

@@ -12,7 +12,7 @@ pub mod log_oracle;
 pub mod log_script;
 pub mod model;
 pub mod nodes;
-pub mod overlays;
+mod overlays;
 pub mod papers;
 #[cfg(feature = "planted")]
 pub mod planted;

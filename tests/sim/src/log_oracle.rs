@@ -41,7 +41,7 @@ pub struct Found {
 
 /// All values in a store.
 #[must_use]
-pub fn values_in(store: &Store, wall_ms: u64) -> BTreeMap<Key, Found> {
+pub(crate) fn values_in(store: &Store, wall_ms: u64) -> BTreeMap<Key, Found> {
     let mut values = BTreeMap::new();
     let mut cursor = Some(ScanCursor::default());
     while let Some(at) = cursor {
@@ -66,7 +66,7 @@ pub struct Clocks {
     pub wall_ms: u64,
     /// The highest reading so far. A record that had expired then may be gone, even if the clock
     /// was set back since.
-    pub latest_ms: u64,
+    pub(crate) latest_ms: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -135,7 +135,7 @@ impl Oracle {
     }
 
     /// Notes that a write was acknowledged.
-    pub fn acknowledge(&mut self, id: WriteId, version: Version) -> Result<(), String> {
+    pub(crate) fn acknowledge(&mut self, id: WriteId, version: Version) -> Result<(), String> {
         let state = self.answered();
         let write = self.close(id).ok_or("a write was answered twice")?;
         let floor = write.floor;
@@ -157,7 +157,12 @@ impl Oracle {
 
     /// Notes that a delete found no value. It changed nothing, and it also counts as a read that
     /// found no value.
-    pub fn find_absent(&mut self, id: WriteId, key: Key, clocks: Clocks) -> Result<(), String> {
+    pub(crate) fn find_absent(
+        &mut self,
+        id: WriteId,
+        key: Key,
+        clocks: Clocks,
+    ) -> Result<(), String> {
         self.refuse(id)?;
         self.read(key, None, clocks)
     }
@@ -189,7 +194,7 @@ impl Oracle {
     }
 
     /// Notes that the log was closed: every acknowledged write is on the disk.
-    pub fn promise_all(&mut self) {
+    pub(crate) fn promise_all(&mut self) {
         for write in self.keys.values_mut().flatten() {
             if write.state == WriteState::Answered {
                 write.state = WriteState::Durable;

@@ -243,7 +243,7 @@ fn plain_key(number: u16) -> Key {
 
 /// A value of this length. Every seed gives a different one.
 #[must_use]
-pub fn value_of(seed: u64, bytes: usize) -> Vec<u8> {
+pub(crate) fn value_of(seed: u64, bytes: usize) -> Vec<u8> {
     let mut value = vec![0; bytes];
     Dice::new(seed).fill(&mut value);
     value

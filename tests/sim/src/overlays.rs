@@ -1,7 +1,7 @@
 //! `sim overlays`, which `bench run overlays` starts: Chord and Kademlia under the same delays and
 //! churn, on live nodes and in a large simulated ring.
 
-pub mod closest;
+pub(crate) mod closest;
 mod live;
 mod page;
 mod simulated;
@@ -21,7 +21,7 @@ use crate::papers::chapter::Chapter;
 use crate::papers::report::Report;
 
 #[derive(Debug, Args)]
-pub struct Overlays {
+pub(crate) struct Overlays {
     /// Live nodes
     #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u16).range(6..=100))]
     nodes: u16,
@@ -70,7 +70,7 @@ struct Measured {
 }
 
 impl Overlays {
-    pub fn run(self) -> Result<()> {
+    pub(crate) fn run(self) -> Result<()> {
         let report = Report::begin(
             "overlays",
             "Chord and Kademlia under the same delays and the same churn, with and without proximity.",

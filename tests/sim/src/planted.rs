@@ -18,14 +18,14 @@ use crate::nodes::swarm::{Profile, Swarm};
 
 /// The plan of all hunts.
 #[derive(Clone, Debug)]
-pub struct Hunts {
-    pub bugs: Vec<Bug>,
+pub(crate) struct Hunts {
+    pub(crate) bugs: Vec<Bug>,
     /// The first seed of the first hunt.
     pub from: u64,
     /// Number of hunts for each bug.
-    pub hunts: u64,
+    pub(crate) hunts: u64,
     /// Most seeds of one hunt.
-    pub seeds_max: u64,
+    pub(crate) seeds_max: u64,
     pub threads: usize,
 }
 
@@ -120,7 +120,7 @@ impl Hunts {
 
 /// Plays a story with its shortcut. Returns the promise that it breaks, if it keeps all without it.
 #[must_use]
-pub fn expose(shortcut: Shortcut, story: fn() -> Outcome) -> Option<String> {
+pub(crate) fn expose(shortcut: Shortcut, story: fn() -> Outcome) -> Option<String> {
     planted::take(Some(shortcut));
     let why = story().err();
     planted::take(None);

@@ -41,7 +41,7 @@ pub struct Plan {
     /// Length of the successor lists.
     pub successors: u8,
     /// Virtual nodes of each host that is started. The hosts of a placed ring have one.
-    pub vnodes: u16,
+    pub(crate) vnodes: u16,
     /// Bits of a finger digit: 1 is base 2, 4 is base 16.
     pub finger_bits: u8,
     /// `None` routes with fingers.
@@ -53,17 +53,17 @@ pub struct Plan {
     /// Ask a presumed owner directly, and not its predecessor first.
     pub direct: bool,
     /// Most arcs in an arc cache.
-    pub arcs_max: usize,
+    pub(crate) arcs_max: usize,
     /// One entry per shard: whether its lookups are retried.
     pub retries: Vec<bool>,
     /// Delay of messages.
     pub delay: Delay,
     /// Further delays of each direction between the first hosts.
-    pub distances: Vec<Vec<Duration>>,
+    pub(crate) distances: Vec<Vec<Duration>>,
     /// Round trips before a new link carries its first message: two for TCP and TLS 1.3.
     pub handshakes: u32,
     /// Panic if a host has a timer that is still due after the host has handled it.
-    pub strict_timers: bool,
+    pub(crate) strict_timers: bool,
     pub seed: u64,
 }
 
@@ -118,15 +118,15 @@ pub struct Variant {
     /// Hosts choose their fingers or contacts by round trips.
     pub has_proximity: bool,
     /// Lookups wait for the timeout of a late hop.
-    pub lacks_hedges: bool,
+    pub(crate) lacks_hedges: bool,
     /// Hosts lie at random points of a square, and the delay is their distance instead of the plan's.
     /// Its mean is [`MEAN_DELAY`].
-    pub is_plane: bool,
+    pub(crate) is_plane: bool,
 }
 
 impl Variant {
     /// The default settings of a node.
-    pub const PRODUCTION: Self = Self {
+    pub(crate) const PRODUCTION: Self = Self {
         has_proximity: true,
         lacks_hedges: false,
         is_plane: false,
@@ -135,7 +135,7 @@ impl Variant {
 
 /// The result of a lookup whose host was still up when it ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Ended {
+pub(crate) struct Ended {
     /// The number that `look` returned.
     pub ticket: u64,
     /// The shard that asked.
@@ -145,7 +145,7 @@ pub struct Ended {
     pub at: Duration,
     pub result: LookupResult,
     /// The lookup named the member that owned the position when the answer was given.
-    pub correct: bool,
+    pub(crate) correct: bool,
 }
 
 #[derive(Debug)]
@@ -184,7 +184,7 @@ impl RingNet {
     }
 
     /// Lets virtual time run up to `at` and handles every event that is due by then.
-    pub fn run_to(&mut self, at: Duration) {
+    pub(crate) fn run_to(&mut self, at: Duration) {
         while self.queue.due().is_some_and(|due| due <= at) {
             if let Some((due, event)) = self.queue.pop() {
                 self.now = self.now.max(due);
@@ -197,7 +197,7 @@ impl RingNet {
 
     /// A random member; `None` in an empty ring.
     #[must_use]
-    pub fn any_member(&mut self) -> Option<u32> {
+    pub(crate) fn any_member(&mut self) -> Option<u32> {
         let index = self.dice.index(self.members.len());
         self.members.get(index).copied()
     }
@@ -217,7 +217,7 @@ impl RingNet {
     }
 
     /// A random position.
-    pub fn any_position(&mut self) -> Id {
+    pub(crate) fn any_position(&mut self) -> Id {
         let parts = [self.dice.roll(), self.dice.roll()].map(u64::to_be_bytes);
         Id::digest(&[&parts[0], &parts[1]])
     }
@@ -229,7 +229,7 @@ impl RingNet {
     }
 
     /// Like `look`, with a lookup of this mode.
-    pub fn look_by(
+    pub(crate) fn look_by(
         &mut self,
         mode: LookupMode,
         host: u32,
@@ -265,7 +265,7 @@ impl RingNet {
     }
 
     /// `host` looks up the k closest nodes. Returns the number for [`RingNet::take_closest`].
-    pub fn find_closest(&mut self, host: u32, target: Id) -> u64 {
+    pub(crate) fn find_closest(&mut self, host: u32, target: Id) -> u64 {
         self.tickets += 1;
         let now = self.time();
         if let Slot::Up(asker) = &mut self.hosts[host as usize] {
@@ -275,19 +275,13 @@ impl RingNet {
         self.tickets
     }
 
-    pub fn take_closest(&mut self, ticket: u64) -> Option<Converged> {
+    pub(crate) fn take_closest(&mut self, ticket: u64) -> Option<Converged> {
         self.converged.remove(&ticket)
     }
 
     /// The next lookup that has ended.
-    pub fn poll_ended(&mut self) -> Option<Ended> {
+    pub(crate) fn poll_ended(&mut self) -> Option<Ended> {
         self.ended.pop_front()
-    }
-
-    /// Lookups whose host ended before they did.
-    #[must_use]
-    pub const fn abandoned(&self) -> u64 {
-        self.abandoned
     }
 
     /// Number of events so far.
@@ -324,24 +318,25 @@ impl RingNet {
     }
 
     /// Restarts the counters of `traffic` at zero.
-    pub fn count_anew(&mut self) {
+    pub(crate) fn count_anew(&mut self) {
         self.traffic.clear();
     }
 
     /// The pointers of every host that is up, for checkers.
-    pub fn snapshots(&self) -> impl Iterator<Item = proto::chord::MemberSnapshot> {
+    pub(crate) fn snapshots(&self) -> impl Iterator<Item = proto::chord::MemberSnapshot> {
         let up = self.hosts.iter().filter_map(Slot::up);
         up.flat_map(|host: &Host| host.ring.snapshots())
     }
 
     /// Whether every member's pointers are those of the true ring.
     #[must_use]
-    pub fn is_ideal(&self) -> bool {
+    pub(crate) fn is_ideal(&self) -> bool {
         invariant::is_ideal(&self.states(), usize::from(self.plan.successors))
     }
 
     /// Checks the invariant of the ring after every change from now on, and panics if it is broken.
-    pub const fn be_strict(&mut self) {
+    #[cfg(test)]
+    const fn be_strict(&mut self) {
         self.is_strict = true;
     }
 
@@ -382,7 +377,7 @@ impl RingNet {
 }
 
 /// Mean one-way delay of the paper's simulator (Stoica et al. 2003, section VI-A).
-pub const MEAN_DELAY: Duration = Duration::from_millis(50);
+const MEAN_DELAY: Duration = Duration::from_millis(50);
 
 #[cfg(test)]
 mod cases;

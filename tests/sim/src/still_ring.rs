@@ -40,16 +40,16 @@ pub struct Setup {
     /// predecessor first, which is one hop more.
     pub direct: bool,
     /// Most arcs an arc cache keeps.
-    pub arcs_max: usize,
+    pub(crate) arcs_max: usize,
     /// Count messages and bytes. This takes the time to encode every message.
-    pub weighs: bool,
+    pub(crate) weighs: bool,
 }
 
 impl Setup {
     /// The ring of the papers: no arc cache, and every lookup passes the predecessor of its
     /// position.
     #[must_use]
-    pub fn of_papers(ring: &str, finger_bits: u8, successors: u8) -> Self {
+    pub(crate) fn of_papers(ring: &str, finger_bits: u8, successors: u8) -> Self {
         Self {
             ring: ring.to_owned(),
             virtual_nodes: 1,
@@ -132,7 +132,7 @@ impl StillRing {
 
     /// A ring of `count` hosts with generated names.
     #[must_use]
-    pub fn of_size(setup: Setup, count: usize) -> Self {
+    pub(crate) fn of_size(setup: Setup, count: usize) -> Self {
         Self::new(setup, names(count))
     }
 
@@ -171,12 +171,13 @@ impl StillRing {
 
     /// How many hosts live.
     #[must_use]
-    pub fn living(&self) -> usize {
+    #[cfg(test)]
+    fn living(&self) -> usize {
         self.is_dead.iter().filter(|dead| !**dead).count()
     }
 
     /// A random live host.
-    pub fn any_host(&self, dice: &mut Dice) -> usize {
+    pub(crate) fn any_host(&self, dice: &mut Dice) -> usize {
         loop {
             let host = dice.index(self.hosts.len());
             if !self.is_dead[host] {
@@ -209,7 +210,7 @@ pub fn names(count: usize) -> Vec<NodeName> {
 }
 
 /// A random position on the circle.
-pub fn any_id(dice: &mut Dice) -> Id {
+pub(crate) fn any_id(dice: &mut Dice) -> Id {
     let mut bytes = [0; 32];
     dice.fill(&mut bytes);
     Id::from_bytes(bytes)

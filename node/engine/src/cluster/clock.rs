@@ -70,7 +70,7 @@ impl RingClock {
 
     /// The time for the shard's inputs at this time of the host's clocks.
     #[must_use]
-    pub const fn corrected(&self, host: Now) -> Now {
+    pub(crate) const fn corrected(&self, host: Now) -> Now {
         host.shifted(self.correction_ms)
     }
 

@@ -437,7 +437,7 @@ fn drop_member(remembered: &mut Remembered, host: &NodeName) {
 }
 
 /// The most hosts that a node remembers as members.
-pub const HOSTS_MAX: usize = PEERS_IN_MESSAGE_MAX;
+const HOSTS_MAX: usize = PEERS_IN_MESSAGE_MAX;
 /// The most hosts that it remembers as gone.
 const GONE_MAX: usize = 64;
 

@@ -15,6 +15,7 @@ pub struct Layout<'a> {
     pub members: BTreeMap<u64, &'a str>,
     /// The zones of the hosts that have one.
     pub zones: BTreeMap<&'a str, &'a str>,
+    /// The number of copies of each slot.
     pub replication: usize,
     /// The length of a successor list.
     pub successors: usize,
@@ -23,8 +24,11 @@ pub struct Layout<'a> {
 /// Slots that follow each other, and have the same hosts.
 #[derive(Debug)]
 pub struct Group<'a> {
+    /// The first of the slots.
     pub first: Slot,
+    /// Their number.
     pub slots: usize,
+    /// Their owner, and then their replicas.
     pub hosts: Vec<&'a str>,
 }
 
@@ -48,6 +52,7 @@ impl<'a> Layout<'a> {
         }
     }
 
+    /// Divides all slots by their hosts, in the order of the slots.
     #[must_use]
     pub fn groups(&self) -> Vec<Group<'a>> {
         let owner = |slot: &Slot| self.members.range(slot.position().high()..).next();

@@ -119,6 +119,7 @@ pub struct HostReport {
 /// A host that is down, as the asked node knows it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MissedHost {
+    /// The zone that it has last told.
     pub zone: Option<String>,
     /// Why it is no member although it runs; `None` if it shows no sign of life.
     pub obstacle: Option<String>,
@@ -189,7 +190,7 @@ pub fn advise_on_doubt(
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RequestCount {
     /// The latency in microseconds; `None` for all requests that took longer than the others.
-    pub up_to_us: Option<u64>,
+    up_to_us: Option<u64>,
     /// Their number.
     pub count: u64,
 }

@@ -14,6 +14,7 @@ use crate::values::Answers;
 
 /// One effect. The shell matches every variant; it decides nothing.
 #[derive(Debug)]
+#[expect(missing_docs, reason = "the variants explain their fields")]
 pub enum Effect {
     /// Send whole frames to a peer over this shard's own link, which the shell dials if there is
     /// none. If the link cannot be made or breaks, the shell calls `Core::handle_unreachable`.

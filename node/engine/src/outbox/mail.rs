@@ -90,6 +90,7 @@ impl Parcel {
         self.mail.iter().map(len).sum::<usize>() + self.answers.len()
     }
 
+    /// Whether the parcel has neither mail nor answers.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0

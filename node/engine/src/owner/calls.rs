@@ -77,7 +77,7 @@ pub(crate) struct NotNow;
 
 impl Owner {
     /// The first command of a slow program that has run since the last call, and its start.
-    pub fn take_slowest_command(&mut self) -> Option<(&'static str, Duration)> {
+    pub(crate) fn take_slowest_command(&mut self) -> Option<(&'static str, Duration)> {
         self.programs.slowest.take().map(|(name, at, _)| (name, at))
     }
 

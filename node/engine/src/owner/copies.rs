@@ -305,7 +305,7 @@ impl Owner {
     }
 
     /// Notes the zone of a host.
-    pub fn handle_zone(&mut self, host: &NodeName, zone: Zone, now: Now) {
+    pub(crate) fn handle_zone(&mut self, host: &NodeName, zone: Zone, now: Now) {
         self.steer_copies(|it, shard| it.handle_zone(host, zone, shard, now));
     }
 
@@ -342,7 +342,7 @@ impl Owner {
     }
 
     /// A host knows that this node leaves.
-    pub fn handle_told(&mut self, host: &NodeName) {
+    pub(crate) fn handle_told(&mut self, host: &NodeName) {
         self.replica.handle_told(host);
     }
 

@@ -48,7 +48,7 @@ impl TestNet {
     }
 
     /// Begins several requests of one connection, which arrive in one turn.
-    pub fn begin_all(&mut self, place: Place, requests: &[Request<&[u8]>]) -> Vec<Ticket> {
+    pub(crate) fn begin_all(&mut self, place: Place, requests: &[Request<&[u8]>]) -> Vec<Ticket> {
         let tickets = Vec::from_iter(requests.iter().map(|_| self.ticket()));
         self.on(place, |core, now| {
             for (ticket, request) in tickets.iter().zip(requests) {
@@ -77,7 +77,8 @@ impl TestNet {
 
     /// Whether the front was told that the answer to a read takes a while.
     #[must_use]
-    pub fn is_later(&self, ticket: Ticket) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_later(&self, ticket: Ticket) -> bool {
         self.clients.later.contains(&ticket)
     }
 

@@ -71,7 +71,8 @@ impl TestNet {
     }
 
     /// Sets the wall clock of a host so far ahead of the true time, or behind it.
-    pub fn offset_clock(&mut self, host: usize, offset_ms: i64) {
+    #[cfg(test)]
+    pub(crate) fn offset_clock(&mut self, host: usize, offset_ms: i64) {
         self.hosts[host].clock_offset_ms = offset_ms;
         self.hosts[host].note_new_time();
     }

@@ -46,7 +46,8 @@ impl TestNet {
     }
 
     /// Lets the requests arrive that [`TestNet::delays`] has kept back.
-    pub fn free_requests(&mut self) {
+    #[cfg(test)]
+    pub(crate) fn free_requests(&mut self) {
         for sent in mem::take(&mut self.delayed_requests) {
             self.deliver_frame(sent);
         }
@@ -95,7 +96,8 @@ impl TestNet {
     }
 
     /// The frames that were sent to such peers since the last call.
-    pub fn take_replies(&mut self) -> Vec<u8> {
+    #[cfg(test)]
+    pub(crate) fn take_replies(&mut self) -> Vec<u8> {
         mem::take(&mut self.clients.replies)
     }
 

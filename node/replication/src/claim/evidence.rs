@@ -242,7 +242,7 @@ impl Evidence {
             .flat_map(|membership| membership.group.iter())
     }
 
-    pub(crate) fn is_in_group(&self, host: &NodeName) -> bool {
+    fn is_in_group(&self, host: &NodeName) -> bool {
         self.group().any(|it| it == host)
     }
 

@@ -149,7 +149,7 @@ impl Replica {
     }
 
     /// Makes the periodic check of hosts and disks due, and runs it.
-    pub(super) fn recheck_now(&mut self, copies: &dyn Copies, now: Now) {
+    fn recheck_now(&mut self, copies: &dyn Copies, now: Now) {
         self.recheck_at = Some(now.mono);
         self.recheck_hosts(copies, now);
         self.wake_by(self.recheck_at);

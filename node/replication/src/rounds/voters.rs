@@ -162,7 +162,7 @@ impl Voter {
     }
 
     /// Expects no answers up to this round. Returns the probe of that round, if it was open.
-    pub(super) fn end_probes(&mut self, round: u64, now: Duration) -> Option<Probe> {
+    fn end_probes(&mut self, round: u64, now: Duration) -> Option<Probe> {
         let ended = self.open.partition_point(|it| it.round <= round);
         let probe = self
             .open

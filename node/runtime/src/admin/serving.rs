@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
-use files::config::Minority;
 use proto::peer::NodeName;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -52,12 +51,6 @@ pub(super) async fn is_aside(node: &Node) -> bool {
         let _ = look(node).await;
     }
     node.cluster.aside.is_on()
-}
-
-/// Whether the ring needs a majority, and is not open.
-pub(super) fn is_strict(node: &Node) -> bool {
-    let config = &node.current().config;
-    config.minority == Minority::Refuse && config.work().is_none()
 }
 
 /// Applies the [`rule`] to a request for a page.
@@ -107,7 +100,10 @@ async fn look(node: &Node) -> Result<Sight, NoAnswer> {
     let shards = node.run_all(move |it| it.shell.look(|shard| Sight::of(shard, was_aside)));
     let sight = Sight::of_node(&shards.await?);
     let is_aside = judge.is_aside(sight, clock::monotonic());
-    let is_change = node.cluster.aside.set(is_aside, is_strict(node));
+    let is_change = node
+        .cluster
+        .aside
+        .set(is_aside, node.current().config.allows_ranks());
     match (is_change, is_aside) {
         (true, true) => tracing::warn!("sending clients to other nodes: {CUT_OFF}"),
         (true, false) => tracing::info!("serving clients again"),

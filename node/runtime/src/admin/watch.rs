@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::kv::{ask, tag};
 use super::places::Place;
-use super::{Refusal, room, serving};
+use super::{Refusal, room};
 use crate::front::subscribers;
 use crate::node::Node;
 
@@ -45,7 +45,7 @@ pub(super) async fn follow(
     headers: &HeaderMap,
 ) -> Result<Response, Refusal> {
     let told = headers.get("last-event-id").and_then(|id| id.to_str().ok());
-    let is_strict = serving::is_strict(&node);
+    let is_strict = node.current().config.allows_ranks();
     // A browser gives up for good at an error. So a client that comes back gets a stream that ends, and tries again.
     if is_strict && told.is_none() {
         ask(&node, Request::get(key)).await?;

@@ -165,7 +165,7 @@ impl ApiConnection {
 
     /// Whether the writer waits for a Redis client. Many of these read no answer until they have
     /// sent their whole pipeline.
-    pub(super) fn is_blocked(&self) -> bool {
+    fn is_blocked(&self) -> bool {
         self.sending_bytes.get() > 0 && self.is_logged_in()
     }
 

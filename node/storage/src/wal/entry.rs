@@ -120,7 +120,7 @@ impl<'a> Entry<'a> {
     /// give a wrong entry.
     #[inline(always)]
     #[must_use]
-    pub fn decode_trusted(bytes: &'a [u8]) -> Option<Placed<'a>> {
+    pub(crate) fn decode_trusted(bytes: &'a [u8]) -> Option<Placed<'a>> {
         Self::decode_checked(bytes, length_at(bytes)?)
     }
 
@@ -393,7 +393,7 @@ fn record_at(flags: u8, body: &[u8]) -> Option<Record<'_>> {
 pub const RECORD_BYTES: usize = HEAD_BYTES + 24 + KEY_BYTES;
 
 /// Bytes of a commit record.
-pub const COMMIT_BYTES: usize = HEAD_BYTES + 24;
+pub(crate) const COMMIT_BYTES: usize = HEAD_BYTES + 24;
 
 /// Bytes of a commit record in an encrypted segment.
 pub(super) const LONG_COMMIT_BYTES: usize = COMMIT_BYTES + 40;
@@ -403,10 +403,11 @@ pub const ENTRY_BYTES_MAX: usize =
     RECORD_BYTES + 8 + label::HEAD_BYTES + NAME_BYTES_MAX + VALUE_BYTES_MAX;
 
 /// The same in any ring.
-pub const LONG_ENTRY_BYTES_MAX: usize = ENTRY_BYTES_MAX + LONG_VALUE_BYTES_MAX - VALUE_BYTES_MAX;
+pub(crate) const LONG_ENTRY_BYTES_MAX: usize =
+    ENTRY_BYTES_MAX + LONG_VALUE_BYTES_MAX - VALUE_BYTES_MAX;
 
 /// Entries start on a multiple of this.
-pub const ALIGN_BYTES: usize = 8;
+pub(crate) const ALIGN_BYTES: usize = 8;
 
 /// The kinds of entries.
 pub(super) const KIND_COMMIT: u8 = 1;

@@ -127,7 +127,7 @@ pub struct SealedSegment {
     /// The lsn of its last record that counts.
     pub last: Lsn,
     /// Length of the file.
-    pub file_bytes: u64,
+    pub(crate) file_bytes: u64,
 }
 
 /// The segment that is being written, or a spare one that is prepared ahead of its use.
@@ -409,7 +409,7 @@ impl Log {
 
     /// Stops the log because its files are no longer where a restart looks for them. It writes
     /// nothing more, and never acknowledges the batches in flight.
-    pub fn handle_loss(&mut self, reason: &str) {
+    pub(crate) fn handle_loss(&mut self, reason: &str) {
         if !self.is_poisoned() {
             self.poison(reason.to_owned());
         }

@@ -75,7 +75,7 @@ pub struct Damage {
     pub to: u64,
     /// Whether the damage begins in the last block of its batch. There it may concern only the
     /// padding after the last record; if so, the record that follows has the next lsn.
-    pub is_in_last_block: bool,
+    pub(crate) is_in_last_block: bool,
 }
 
 /// The end of the records in a segment.

@@ -255,7 +255,7 @@ impl Recovery {
 
     /// An estimate of the number of records, returned once. A caller that asks before it passes on
     /// each result has it before the first record.
-    pub fn poll_estimate(&mut self) -> Option<u64> {
+    pub(crate) fn poll_estimate(&mut self) -> Option<u64> {
         self.estimate.take()
     }
 

@@ -64,4 +64,4 @@ pub const SEGMENT_BYTES_MIN: u32 = 64 * 1024;
 pub const SEGMENT_BYTES_MORE: u32 = 3 * BLOCK_BYTES as u32;
 
 /// The shortest segment with room for every record.
-pub const SEGMENT_BYTES_ANY: u32 = VALUE_BYTES_MAX as u32 + SEGMENT_BYTES_MORE;
+pub(crate) const SEGMENT_BYTES_ANY: u32 = VALUE_BYTES_MAX as u32 + SEGMENT_BYTES_MORE;

@@ -25,7 +25,7 @@ pub struct DiskShare {
 
 impl DiskShare {
     /// The share of a host's only log.
-    pub const WHOLE: Self = Self {
+    pub(crate) const WHOLE: Self = Self {
         other_batches: 0,
         has_background: true,
     };

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Model {
-    pub writes_per_s: u32,
-    pub bytes_per_s: u32,
+    writes_per_s: u32,
+    bytes_per_s: u32,
     /// The time from the beginning of a write to its answer.
     pub latency: Duration,
 }

@@ -10,7 +10,7 @@ use crate::ring_net::Notice;
 
 /// The chapter on lookups while members crash and are replaced.
 #[must_use]
-pub fn sessions(rows: &[Row]) -> Chapter {
+pub(crate) fn sessions(rows: &[Row]) -> Chapter {
     let mut chapter = Chapter::new("Lookups under churn");
     let mut table = Table::new("churn", ABOUT, &COLUMNS);
     for row in rows {
@@ -34,7 +34,7 @@ pub fn sessions(rows: &[Row]) -> Chapter {
 
 /// The chapter on a ring in which many members crash at once.
 #[must_use]
-pub fn collapses(collapses: &[Collapse]) -> Chapter {
+pub(crate) fn collapses(collapses: &[Collapse]) -> Chapter {
     let mut chapter = Chapter::new("Two fifths of the ring crash at once");
     let mut table = Table::new(
         "collapse",

@@ -16,13 +16,13 @@ pub struct Collapse {
     /// member. Each lookup was retried for up to five seconds.
     pub seconds: Vec<[u64; 3]>,
     /// Seconds after which every pointer was right.
-    pub ideal_after: Option<u64>,
+    pub(crate) ideal_after: Option<u64>,
 }
 
 impl Collapse {
     /// The first second from which on every lookup was correct.
     #[must_use]
-    pub fn all_correct_from(&self) -> Option<usize> {
+    pub(crate) fn all_correct_from(&self) -> Option<usize> {
         let bad = |[lookups, correct, _]: &[u64; 3]| correct < lookups;
         let from = self
             .seconds

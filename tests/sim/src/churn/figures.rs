@@ -8,7 +8,7 @@ pub struct Figures {
     /// Lookups whose asking node lived until they ended.
     pub lookups: u64,
     /// Lookups that named the member that owned the position.
-    pub correct: u64,
+    pub(crate) correct: u64,
     /// Lookups that named another member.
     pub wrong: u64,
     /// Lookups that named no member.
@@ -36,7 +36,7 @@ impl Figures {
     }
 
     #[must_use]
-    pub fn correct_percent(&self) -> f64 {
+    pub(crate) fn correct_percent(&self) -> f64 {
         self.correct as f64 * 100.0 / self.lookups.max(1) as f64
     }
 
@@ -73,5 +73,5 @@ pub struct Costs {
     /// Bytes per second, without those of the experiment's lookups.
     pub bytes: f64,
     /// Bytes per lookup of the experiment.
-    pub lookup_bytes: f64,
+    pub(crate) lookup_bytes: f64,
 }

@@ -23,12 +23,12 @@ pub enum Law {
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Sessions {
     pub median: Duration,
-    pub law: Law,
+    pub(crate) law: Law,
 }
 
 impl Sessions {
     /// Draws the length of a new session.
-    pub fn draw(&self, dice: &mut Dice) -> Duration {
+    pub(crate) fn draw(&self, dice: &mut Dice) -> Duration {
         let exponential = exponential(dice) / std::f64::consts::LN_2;
         let medians = match self.law {
             Law::Exponential => exponential,

@@ -410,7 +410,7 @@ impl Cast {
     }
 
     /// Lets the timers of a host run out.
-    pub fn tick(&self, world: &mut World, number: Number) {
+    pub(crate) fn tick(&self, world: &mut World, number: Number) {
         let due = world.hosts[number].machine.poll_timeout();
         // A host that seems to be silent counts as out of reach.
         world.hosts[number].partners.fill(false);

@@ -16,10 +16,10 @@ use super::world::{Pools, World};
 /// The limits of an exploration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Scope {
-    pub states_max: usize,
+    pub(crate) states_max: usize,
     /// Whether news of broken links and of other hosts in the ring may come late. Otherwise they
     /// come before any other event, which leaves far fewer states.
-    pub has_late_news: bool,
+    pub(crate) has_late_news: bool,
 }
 
 /// The result of an exploration that has found no error.

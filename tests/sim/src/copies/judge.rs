@@ -131,7 +131,7 @@ fn shows_newest(cast: &Cast, world: &World) -> Result<(), String> {
 /// Heals everything. Soon afterwards one host must serve, and all copies that are wanted must be
 /// equal. When the copies were compared again, no other host may have one, and no answered write
 /// may be lost.
-pub fn heals(cast: &Cast, world: &World) -> Result<(), String> {
+pub(crate) fn heals(cast: &Cast, world: &World) -> Result<(), String> {
     let mut world = world.clone();
     let mut is_soon = true;
     for _ in 0..ROUNDS_MAX {

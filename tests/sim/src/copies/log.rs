@@ -117,7 +117,7 @@ impl Log {
 
     /// Whether disk writes are in progress.
     #[must_use]
-    pub fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         !self.is_stalled && (!self.in_flight.is_empty() || self.is_changed)
     }
 
@@ -132,7 +132,7 @@ impl Log {
     }
 
     #[must_use]
-    pub const fn durable_hard_state(&self) -> &HardState {
+    pub(crate) const fn durable_hard_state(&self) -> &HardState {
         &self.disk.hard_state
     }
 
@@ -148,7 +148,7 @@ impl Log {
     }
 
     /// Removes all records.
-    pub fn drop_all(&mut self) {
+    pub(crate) fn drop_all(&mut self) {
         self.sync();
         self.memory.records.clear();
         self.disk.records.clear();

@@ -10,16 +10,16 @@ use super::world::Number;
 pub struct Plan {
     pub hosts: Number,
     /// The hosts that are not in the ring at the start, and may join.
-    pub joiners: &'static [Number],
+    pub(crate) joiners: &'static [Number],
     pub copies: usize,
     pub write_quorum: usize,
     /// The lifetimes of the values in milliseconds; 0 means for ever. A value that replaces another
     /// one is needed for as long as that one could live.
-    pub lives_ms: [u64; 3],
+    pub(crate) lives_ms: [u64; 3],
     pub start: Start,
     pub left: Budget,
     /// The rules for known slots, if the ring keeps memberships.
-    pub memberships: Option<DoubtRules>,
+    pub(crate) memberships: Option<DoubtRules>,
     /// The use of ranks, which need [`REFUSE`].
     pub ranks: Option<Ranks>,
 }
@@ -30,9 +30,9 @@ pub struct Ranks {
     /// The writes that clients choose from.
     pub changes: &'static [Change],
     /// Whether writes travel in streams. Otherwise each record is a request of its own.
-    pub has_streams: bool,
+    pub(crate) has_streams: bool,
     /// Whether the ring begins without ranks, and its hosts hear of them one by one.
-    pub is_upgrade: bool,
+    pub(crate) is_upgrade: bool,
 }
 
 /// The way in which the reads of a ring with ranks are confirmed.
@@ -93,7 +93,7 @@ pub struct Budget {
     pub retries: u8,
     pub crashes: u8,
     /// Crashes that also lose the disk; they count as crashes as well.
-    pub wipes: u8,
+    pub(crate) wipes: u8,
     pub joins: u8,
     pub leaves: u8,
     /// Hosts that stop to run for some time.
@@ -102,15 +102,15 @@ pub struct Budget {
     /// Hosts whose memory runs full.
     pub fills: u8,
     /// Timers that run out.
-    pub ticks: u8,
+    pub(crate) ticks: u8,
     /// Confirmed reads. These and the following events need ranks.
     pub reads: u8,
     /// Frames of streams that are lost.
-    pub skips: u8,
+    pub(crate) skips: u8,
     /// Disks that run full.
     pub stalls: u8,
     /// Hosts that drop their tombstones.
-    pub sheds: u8,
+    pub(crate) sheds: u8,
 }
 
 /// An event.
@@ -166,7 +166,7 @@ pub enum Step {
 }
 
 /// A ring that has had ranks since its founding, with all kinds of writes.
-pub const RANKS: Ranks = Ranks {
+pub(crate) const RANKS: Ranks = Ranks {
     changes: &[
         Change::SetBoth,
         Change::SetFirst,
@@ -179,7 +179,7 @@ pub const RANKS: Ranks = Ranks {
 };
 
 /// Rules under which time alone ends no doubt.
-pub const SERVE: DoubtRules = DoubtRules {
+pub(crate) const SERVE: DoubtRules = DoubtRules {
     doubt_wait: None,
     give_up_after: None,
     needs_majority: false,

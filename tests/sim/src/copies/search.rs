@@ -31,7 +31,7 @@ impl Found {
 
     /// The same error after fewer steps.
     #[must_use]
-    pub fn shrink(mut self) -> Self {
+    pub(crate) fn shrink(mut self) -> Self {
         let cast = Cast::with_reads(*self.plan, self.reads);
         let start = cast.start();
         let mut length = self.steps.len();
@@ -69,7 +69,7 @@ impl Found {
 }
 
 /// Takes the random walk of a seed, and heals the last state.
-pub fn trial(seed: u64) -> Result<(), Found> {
+pub(crate) fn trial(seed: u64) -> Result<(), Found> {
     let plans = PLANS.len() as u64;
     walk(
         PLANS[usize::try_from(seed % plans).unwrap_or(0)],
@@ -79,7 +79,7 @@ pub fn trial(seed: u64) -> Result<(), Found> {
 }
 
 /// Takes the random walk of a seed in a ring that keeps memberships. One walk in three has `minority = refuse`.
-pub fn trial_with_memberships(seed: u64) -> Result<(), Found> {
+pub(crate) fn trial_with_memberships(seed: u64) -> Result<(), Found> {
     let plans = [&PLANS[..], &OUTAGES].concat();
     let plan = plans[(seed / 3 % plans.len() as u64) as usize];
     let memberships = Some(if seed.is_multiple_of(3) {
@@ -98,7 +98,7 @@ pub fn trial_with_memberships(seed: u64) -> Result<(), Found> {
 }
 
 /// The same in a ring with ranks. One walk in eight has no streams, and half of them have leases.
-pub fn trial_with_ranks(seed: u64) -> Result<(), Found> {
+pub(crate) fn trial_with_ranks(seed: u64) -> Result<(), Found> {
     let plans = RANKED.len() as u64;
     let mut plan = RANKED[(seed % plans) as usize];
     let ranks = plan.ranks.as_mut().expect("the plan has ranks");

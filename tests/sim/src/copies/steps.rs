@@ -113,7 +113,7 @@ impl Cast {
 
     /// Whether at most as many hosts can be away at a time as the promise allows.
     #[must_use]
-    pub fn is_calm(&self) -> bool {
+    pub(crate) fn is_calm(&self) -> bool {
         let left = self.plan.left;
         let away = usize::from(left.crashes + left.sleeps);
         // A new host cannot ask for the records if all others have left or are down.
@@ -130,7 +130,7 @@ impl Cast {
 
     /// Whether one link may break, and no host can be away.
     #[must_use]
-    pub fn has_one_cut(&self) -> bool {
+    pub(crate) fn has_one_cut(&self) -> bool {
         let left = self.plan.left;
         left.cuts == 1 && left.crashes + left.sleeps + left.leaves == 0
     }

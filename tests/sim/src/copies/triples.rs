@@ -81,7 +81,7 @@ impl Triple {
     /// The same with ranks. Each write is a transaction. No write is sent again there, so a retry
     /// stands for a confirmed read.
     #[must_use]
-    pub fn ranked_plan(self, ticks: u8) -> Plan {
+    pub(crate) fn ranked_plan(self, ticks: u8) -> Plan {
         let mut plan = self.plan(ticks);
         plan.left.reads = std::mem::take(&mut plan.left.retries);
         let changes = &[Change::SetBoth];
@@ -110,7 +110,7 @@ pub fn explore(
 }
 
 /// The same with any plan for each triple.
-pub fn explore_plans(
+pub(crate) fn explore_plans(
     triples: Vec<Triple>,
     plan: impl Fn(Triple) -> Plan + Sync,
     scope: Scope,

@@ -48,10 +48,10 @@ pub(super) type Links = BTreeMap<(Number, Number), VecDeque<Packet>>;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Host {
-    pub is_up: bool,
-    pub is_member: bool,
-    pub is_leaving: bool,
-    pub is_asleep: bool,
+    pub(crate) is_up: bool,
+    pub(crate) is_member: bool,
+    pub(crate) is_leaving: bool,
+    pub(crate) is_asleep: bool,
     /// Whether the host has started, and its machine does not know the ring yet.
     pub(super) is_new: bool,
     pub(super) knows_ranks: bool,
@@ -80,7 +80,7 @@ pub struct Written {
     /// When its value expires, in milliseconds; 0 means never.
     pub expiry_ms: u64,
     /// Whether its version is ahead of the host's clock, because the host has only begun to serve.
-    pub is_ahead: bool,
+    pub(crate) is_ahead: bool,
     /// The number of hosts in the answer. `None` if the client has no answer, or the outcome is
     /// unknown.
     pub hosts: Option<usize>,
@@ -129,7 +129,7 @@ pub(super) enum Content {
 impl World {
     /// Whether two hosts run and no cut parts them.
     #[must_use]
-    pub fn reaches(&self, one: Number, other: Number) -> bool {
+    pub(crate) fn reaches(&self, one: Number, other: Number) -> bool {
         one != other && self.runs(one) && self.runs(other) && !self.is_cut(one, other)
     }
 

@@ -44,7 +44,7 @@ pub enum CrashKind {
 }
 
 /// With at most this many effects, every subset is tried.
-pub const SUBSET_EFFECTS_MAX: usize = 4;
+const SUBSET_EFFECTS_MAX: usize = 4;
 
 impl CrashChoice {
     /// The same fate for all effects.

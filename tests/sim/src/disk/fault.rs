@@ -24,7 +24,7 @@ pub struct FaultPlan {
     /// The first operation after those that have it.
     pub to: u64,
     /// Whether reads succeed all the same.
-    pub spares_reads: bool,
+    spares_reads: bool,
 }
 
 /// A false claim of a disk.

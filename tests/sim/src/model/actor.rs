@@ -91,7 +91,7 @@ impl Actor {
 
     /// The state of the member without its times.
     #[must_use]
-    pub fn essence(&self) -> Essence {
+    pub(crate) fn essence(&self) -> Essence {
         self.chord.essence()
     }
 

@@ -12,7 +12,7 @@ use proto::peer::{NodeName, Peer, RingParams};
 pub const MEMBERS_MAX: usize = 5;
 
 /// Longest successor list.
-pub const LIST_MAX: usize = 3;
+const LIST_MAX: usize = 3;
 
 /// The number of a member, in the order of the ids.
 pub type Rank = u8;
@@ -167,7 +167,7 @@ impl Cast {
 
     /// The members of a list.
     #[must_use]
-    pub fn peers_of(&self, list: List) -> Vec<Peer> {
+    pub(crate) fn peers_of(&self, list: List) -> Vec<Peer> {
         list.ranks().map(|rank| self.peer(rank).clone()).collect()
     }
 }

@@ -57,7 +57,7 @@ impl Cells {
     }
 
     #[must_use]
-    pub const fn cast(&self) -> &Cast {
+    pub(crate) const fn cast(&self) -> &Cast {
         &self.cast
     }
 
@@ -99,7 +99,7 @@ impl Cells {
 
     /// The number of results that were compared between members in the same state.
     #[must_use]
-    pub fn comparisons(&self) -> usize {
+    pub(crate) fn comparisons(&self) -> usize {
         self.comparisons.load(Ordering::Relaxed)
     }
 
@@ -162,15 +162,9 @@ impl Cell {
         self.rank
     }
 
-    /// A member in this state.
-    #[must_use]
-    pub const fn actor(&self) -> &Actor {
-        &self.actor
-    }
-
     /// The state without times.
     #[must_use]
-    pub const fn essence(&self) -> &Essence {
+    pub(crate) const fn essence(&self) -> &Essence {
         &self.essence
     }
 
@@ -192,12 +186,12 @@ impl Cell {
 
     /// Whether the member is leaving the ring or has left.
     #[must_use]
-    pub fn is_leaving(&self) -> bool {
+    pub(crate) fn is_leaving(&self) -> bool {
         matches!(self.essence.phase, Phase::Leaving | Phase::Left)
     }
 
     #[must_use]
-    pub fn is_member(&self) -> bool {
+    pub(crate) fn is_member(&self) -> bool {
         self.essence.phase == Phase::Member
     }
 }

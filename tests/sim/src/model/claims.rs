@@ -61,7 +61,7 @@ impl Assumption {
 
     /// The violations of the claims in a state.
     #[must_use]
-    pub fn violations(self, cast: &Cast, state: &RingState) -> Vec<Violation> {
+    pub(crate) fn violations(self, cast: &Cast, state: &RingState) -> Vec<Violation> {
         let pointers = state.pointers(cast);
         match self {
             Self::Proof => check(&pointers, cast.successors()),
@@ -78,7 +78,7 @@ impl Assumption {
 /// Whether a successor list is out of order, names a member twice, contains its own member, or is
 /// too long.
 #[must_use]
-pub const fn is_about_a_list(violation: &Violation) -> bool {
+pub(crate) const fn is_about_a_list(violation: &Violation) -> bool {
     matches!(
         violation,
         Violation::Unordered { .. }

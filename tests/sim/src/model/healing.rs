@@ -19,7 +19,7 @@ use super::state::{Flight, RingState, SLOTS};
 
 /// The known results.
 #[derive(Debug)]
-pub struct Healing {
+pub(crate) struct Healing {
     known: [Mutex<HashMap<u64, Way>>; SHARDS],
 }
 
@@ -45,7 +45,7 @@ impl Default for Healing {
 impl Healing {
     /// How this state becomes ideal.
     #[must_use]
-    pub fn way(&self, cells: &Cells, scope: Scope, state: &RingState) -> Way {
+    pub(crate) fn way(&self, cells: &Cells, scope: Scope, state: &RingState) -> Way {
         let mut passed = Vec::new();
         let mut way = Way::Stabilising;
         let mut now = calmed(state);
@@ -79,7 +79,7 @@ impl Healing {
     /// The number of states that need self-lookups, and the number of all states with a known
     /// result.
     #[must_use]
-    pub fn counts(&self) -> (usize, usize) {
+    pub(crate) fn counts(&self) -> (usize, usize) {
         let mut counts = (0, 0);
         for shard in &self.known {
             let shard = shard.lock().unwrap_or_else(PoisonError::into_inner);

@@ -5,7 +5,7 @@
 /// All drawings with at most `members` places, of which up to `joins` are free. A ring with fewer
 /// free places is left out if another drawing covers it, because a free place may stay empty.
 #[must_use]
-pub fn drawings(members: usize, joins: usize) -> Vec<String> {
+pub(crate) fn drawings(members: usize, joins: usize) -> Vec<String> {
     let mut found = Vec::new();
     for standing in 1..=members {
         let free = joins.min(members - standing);

@@ -50,7 +50,7 @@ pub struct Report {
     /// States that become ideal only with self-lookups.
     pub helped: usize,
     /// Results that were compared between members that should be alike.
-    pub comparisons: usize,
+    pub(crate) comparisons: usize,
     pub elapsed: Duration,
     /// Whether all states were explored.
     pub complete: bool,
@@ -90,7 +90,7 @@ impl Plan {
 
     /// The ring as letters.
     #[must_use]
-    pub fn drawing(&self) -> String {
+    pub(crate) fn drawing(&self) -> String {
         self.start
             .iter()
             .map(|here| if *here { 'M' } else { 'j' })
@@ -99,7 +99,7 @@ impl Plan {
 
     /// Whether the ring has as many members as the assumption needs.
     #[must_use]
-    pub fn is_within_proof(&self) -> bool {
+    pub(crate) fn is_within_proof(&self) -> bool {
         let members = self.start.iter().filter(|here| **here).count();
         self.assumption != Assumption::Proof || members > usize::from(self.successors)
     }
@@ -255,5 +255,5 @@ impl SmallRing {
 
 /// The names of the claims in reports.
 pub const LISTS: &str = "lists are ordered";
-pub const INVARIANT: &str = "the invariant holds";
+const INVARIANT: &str = "the invariant holds";
 pub const HEALS: &str = "the ring becomes ideal";

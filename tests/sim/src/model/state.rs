@@ -116,34 +116,34 @@ impl RingState {
         self.flights[usize::from(asker)][slot as usize]
     }
 
-    pub fn set_flight(&mut self, asker: Rank, slot: Slot, flight: Flight) {
+    pub(crate) fn set_flight(&mut self, asker: Rank, slot: Slot, flight: Flight) {
         self.flights[usize::from(asker)][slot as usize] = flight;
     }
 
     /// Whether `from` has a notification for `to` in flight.
     #[must_use]
-    pub const fn has_notice(&self, from: Rank, to: Rank) -> bool {
+    pub(crate) const fn has_notice(&self, from: Rank, to: Rank) -> bool {
         self.notices & way(from, to) != 0
     }
 
     /// Removes a notification from the network.
-    pub fn take_notice(&mut self, from: Rank, to: Rank) {
+    pub(crate) fn take_notice(&mut self, from: Rank, to: Rank) {
         self.notices &= !way(from, to);
     }
 
     /// Whether the announcement that `from` leaves is in flight to `to`.
     #[must_use]
-    pub const fn has_parting(&self, from: Rank, to: Rank) -> bool {
+    pub(crate) const fn has_parting(&self, from: Rank, to: Rank) -> bool {
         self.partings & way(from, to) != 0
     }
 
     /// Removes such an announcement from the network.
-    pub fn take_parting(&mut self, from: Rank, to: Rank) {
+    pub(crate) fn take_parting(&mut self, from: Rank, to: Rank) {
         self.partings &= !way(from, to);
     }
 
     /// Drops the open requests of a member that has begun to leave.
-    pub fn drop_questions(&mut self, rank: Rank) {
+    pub(crate) fn drop_questions(&mut self, rank: Rank) {
         self.flights[usize::from(rank)] = Default::default();
     }
 
@@ -191,7 +191,7 @@ impl RingState {
 
     /// The pointers of all members, in the form that the invariant checker needs.
     #[must_use]
-    pub fn pointers(&self, cast: &Cast) -> Vec<MemberState> {
+    pub(crate) fn pointers(&self, cast: &Cast) -> Vec<MemberState> {
         let here = cast.ranks().filter_map(|rank| self.at(rank));
         let state = |cell: &Arc<Cell>| MemberState {
             id: cast.peer(cell.rank()).id(),

@@ -99,7 +99,7 @@ impl Failure {
 
 impl Totals {
     #[must_use]
-    pub fn seeds_per_second(&self) -> f64 {
+    pub(crate) fn seeds_per_second(&self) -> f64 {
         let seeds = u32::try_from(self.seeds).unwrap_or(u32::MAX);
         f64::from(seeds) / self.elapsed.as_secs_f64().max(1e-9)
     }
@@ -169,7 +169,7 @@ impl Ran {
 }
 
 /// Runs a seed. A panic counts as a failure of the seed.
-pub fn run_caught(seed: u64, is_hashed: bool) -> Result<Outcome, String> {
+pub(crate) fn run_caught(seed: u64, is_hashed: bool) -> Result<Outcome, String> {
     let manner = Manner {
         is_hashed,
         ..Manner::default()
@@ -191,4 +191,4 @@ fn panic_words(panic: &(dyn Any + Send)) -> &str {
 }
 
 /// One in so many seeds runs twice.
-pub const TWICE_EVERY: u64 = 100;
+const TWICE_EVERY: u64 = 100;

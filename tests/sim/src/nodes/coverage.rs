@@ -209,11 +209,11 @@ impl Default for Coverage {
 }
 
 impl Coverage {
-    pub const fn hit(&mut self, path: RarePath) {
+    pub(crate) const fn hit(&mut self, path: RarePath) {
         self.seeds[path as usize] = 1;
     }
 
-    pub const fn hit_if(&mut self, path: RarePath, is_so: bool) {
+    pub(crate) const fn hit_if(&mut self, path: RarePath, is_so: bool) {
         if is_so {
             self.hit(path);
         }

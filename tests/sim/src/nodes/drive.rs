@@ -19,25 +19,25 @@ use crate::disk::{DiskImage, SimDisk};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskMood {
     /// Shortest time of a job.
-    pub latency_min: Duration,
+    pub(crate) latency_min: Duration,
     /// Longest time of a job that is not slow.
-    pub latency_max: Duration,
+    pub(crate) latency_max: Duration,
     /// Rate of slow jobs.
-    pub slow_one_in: u64,
+    pub(crate) slow_one_in: u64,
     /// Longest extra time of a slow job.
-    pub slow_max: Duration,
+    pub(crate) slow_max: Duration,
     /// Rate of jobs that fail permanently.
-    pub error_one_in: u64,
+    pub(crate) error_one_in: u64,
     /// Rate of jobs that are interrupted and have to be retried.
-    pub interrupted_one_in: u64,
+    pub(crate) interrupted_one_in: u64,
     /// Rate of writes that write fewer bytes than they should.
-    pub short_one_in: u64,
+    pub(crate) short_one_in: u64,
     /// Rate of reads that return a wrong bit.
-    pub flipped_one_in: u64,
+    pub(crate) flipped_one_in: u64,
     /// The disk is full: no file can grow.
     pub is_full: bool,
     /// The disk is stuck: no job completes.
-    pub is_stuck: bool,
+    pub(crate) is_stuck: bool,
 }
 
 /// The disk of one shard.

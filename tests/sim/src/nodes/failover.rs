@@ -26,9 +26,9 @@ use super::{DiskMood, LogSetup, NodeEvent, NodeState, Setup, World};
 pub struct Outcome {
     pub event: &'static str,
     /// The longest wait on a connection that has had no write with an unknown outcome.
-    pub longest_wait: Duration,
+    pub(crate) longest_wait: Duration,
     /// The longest time from a write with an unknown outcome to the answer of its connection's next one.
-    pub longest_unknown_wait: Duration,
+    pub(crate) longest_unknown_wait: Duration,
     /// The errors of clients, each with its time since the event and its node.
     pub errors: Vec<String>,
     pub frames: u64,
@@ -36,7 +36,7 @@ pub struct Outcome {
     /// The steps of slots.
     pub steps: u64,
     /// How often a shard gave up a host that ran and was in reach.
-    pub live_given_up: u64,
+    pub(crate) live_given_up: u64,
     pub cost: Cost,
     /// The sum of the waits that clients have noticed.
     pub waited: Duration,
@@ -140,7 +140,7 @@ impl Failover {
     }
 
     /// The world, to watch it.
-    pub const fn world_mut(&mut self) -> &mut World {
+    pub(crate) const fn world_mut(&mut self) -> &mut World {
         &mut self.world
     }
 

@@ -60,19 +60,19 @@ pub struct Tally {
     /// Keys that were absent because their lifetime was over.
     pub expired: u64,
     /// Writes with an unknown outcome that turned out to be applied.
-    pub unknown_applied: u64,
+    pub(crate) unknown_applied: u64,
     /// Writes that turned out to be applied more than once.
     pub repeated: u64,
     /// Writes that a log was allowed to lose, because it answers before it syncs.
-    pub lost_weakly: u64,
+    pub(crate) lost_weakly: u64,
     /// Answers about counters and locks that had to stem from a complete copy.
-    pub under_p1: u64,
+    pub(crate) under_p1: u64,
     /// Those of them that had to show all answered writes.
-    pub under_p2: u64,
+    pub(crate) under_p2: u64,
     /// Those of them that were given while a majority had to order the writes.
-    pub under_p3: u64,
+    pub(crate) under_p3: u64,
     /// Wrong answers about counters and locks that broke no promise.
-    pub not_promised: u64,
+    pub(crate) not_promised: u64,
     /// Records that hosts dropped because they were off for too long.
     pub set_aside: u64,
 }
@@ -169,7 +169,7 @@ impl History {
 
     /// A snapshot of what is promised for a key now.
     #[must_use]
-    pub fn sight(&self, key: usize, at: Duration, walls: &[u64]) -> Sight {
+    pub(crate) fn sight(&self, key: usize, at: Duration, walls: &[u64]) -> Sight {
         Sight {
             at,
             key,
@@ -282,7 +282,7 @@ impl History {
 
     /// Notes that a delete found no value. If the delete may have reached an owner more than once,
     /// an earlier attempt may have removed the value.
-    pub fn found_absent(
+    pub(crate) fn found_absent(
         &mut self,
         id: WriteId,
         may_repeat: bool,
@@ -361,7 +361,7 @@ impl History {
     }
 
     /// Notes that a wall clock was set.
-    pub fn jump(&mut self, host: usize, at: Duration, before_ms: u64, after_ms: u64) {
+    pub(crate) fn jump(&mut self, host: usize, at: Duration, before_ms: u64, after_ms: u64) {
         self.hosts[host].wall.jump(at, before_ms, after_ms);
     }
 

@@ -14,7 +14,7 @@ use super::world::{Event, World};
 
 impl World {
     /// Sets the delays and faults of messages from one host to another.
-    pub fn set_path(&mut self, from: usize, to: usize, path: Path) {
+    pub(crate) fn set_path(&mut self, from: usize, to: usize, path: Path) {
         *self.net.path_mut(from, to) = path;
     }
 
@@ -37,7 +37,7 @@ impl World {
 
     /// Cuts the direction from one host to another until they are healed. Returns whether that
     /// changes anything.
-    pub fn cut_one_way(&mut self, from: usize, to: usize) -> bool {
+    pub(crate) fn cut_one_way(&mut self, from: usize, to: usize) -> bool {
         let changes = self.cut(from, to);
         if changes {
             self.tally.count(FaultKind::OneWayPartition);
@@ -74,7 +74,7 @@ impl World {
 
     /// Breaks all links between two hosts and returns their number. The first messages in transit
     /// may still arrive, in order and without gaps.
-    pub fn break_links(&mut self, a: usize, b: usize) -> usize {
+    pub(crate) fn break_links(&mut self, a: usize, b: usize) -> usize {
         if self.is_cut(a, b) || self.is_cut(b, a) {
             return 0;
         }
@@ -96,7 +96,7 @@ impl World {
 
     /// Breaks the links that these hosts have dialled to a node, and drops their dials until the
     /// next call. The node's own links to them go on working.
-    pub fn close_to(&mut self, node: usize, hosts: Vec<usize>) {
+    pub(crate) fn close_to(&mut self, node: usize, hosts: Vec<usize>) {
         for &host in &hosts {
             self.tally.count(FaultKind::OneWayLink);
             if self.is_cut(host, node) || self.is_cut(node, host) {
@@ -115,7 +115,7 @@ impl World {
     }
 
     /// Sets whether a host's memory limit is below what it holds, as a reload of its settings can.
-    pub fn fill_memory(&mut self, node: usize, is_full: bool) {
+    pub(crate) fn fill_memory(&mut self, node: usize, is_full: bool) {
         if std::mem::replace(&mut self.hosts[node].is_memory_full, is_full) == is_full {
             return;
         }
@@ -147,12 +147,12 @@ impl World {
     }
 
     /// Sets whether a host refuses new connections, even while its node serves.
-    pub fn refuse_dials(&mut self, node: usize, refuses: bool) {
+    pub(crate) fn refuse_dials(&mut self, node: usize, refuses: bool) {
         self.hosts[node].refuses_dials = refuses;
     }
 
     /// Sets the speed and the faults of a host's disks.
-    pub fn set_disk(&mut self, node: usize, mood: DiskMood) {
+    pub(crate) fn set_disk(&mut self, node: usize, mood: DiskMood) {
         let host = &mut self.hosts[node];
         let is_freed = host.mood.is_stuck && !mood.is_stuck;
         host.mood = mood;
@@ -176,7 +176,7 @@ impl World {
 
     /// Flips one bit in a random file of a shard's log and returns the name of the file. Returns
     /// `None` when there is no such file or the host has power.
-    pub fn flip_bit(&mut self, node: usize, shard: u8) -> Option<FileName> {
+    pub(crate) fn flip_bit(&mut self, node: usize, shard: u8) -> Option<FileName> {
         let host = &mut self.hosts[node];
         if host.has_power {
             return None;
@@ -207,12 +207,12 @@ impl World {
     }
 
     /// Makes one in `one_in` turns of a node's shards up to `max` longer; none when 0.
-    pub fn set_stalls(&mut self, node: usize, one_in: u64, max: Duration) {
+    pub(crate) fn set_stalls(&mut self, node: usize, one_in: u64, max: Duration) {
         self.hosts[node].stalls = (one_in, max);
     }
 
     /// Delays one in `one_in` messages between a node's shards by up to `max`; none when 0.
-    pub fn set_mail(&mut self, node: usize, one_in: u64, max: Duration) {
+    pub(crate) fn set_mail(&mut self, node: usize, one_in: u64, max: Duration) {
         self.hosts[node].slow_mail = (one_in, max);
     }
 

@@ -192,7 +192,7 @@ impl World {
     }
 
     /// Gives a host its power back, without starting its node.
-    pub fn power_on(&mut self, node: usize) {
+    pub(crate) fn power_on(&mut self, node: usize) {
         if mem::replace(&mut self.hosts[node].has_power, true) {
             return;
         }
@@ -213,7 +213,7 @@ impl World {
 
     /// Replaces the disks of a host by empty ones. Returns `false`, and does nothing, while a
     /// process runs.
-    pub fn wipe(&mut self, node: usize) -> bool {
+    pub(crate) fn wipe(&mut self, node: usize) -> bool {
         if self.hosts[node].process.is_some() {
             return false;
         }
@@ -263,7 +263,7 @@ impl World {
     }
 
     /// The same for a node that is not to come back.
-    pub fn leave_for_good(&mut self, node: usize) -> bool {
+    pub(crate) fn leave_for_good(&mut self, node: usize) -> bool {
         let leaves = self.leave(node);
         if let Some(process) = &mut self.hosts[node].process {
             process.is_for_good |= leaves;

@@ -128,8 +128,11 @@ impl Run {
                 refused_at = next;
             }
         }
-        let is_old = |node: &usize| self.world.hosts[*node].level == FormatLevel::Compatible;
-        if survivors.iter().any(is_old) && self.is_tight() && refused_at + REFUSALS_PAUSE > bound {
+        let has_format_2 = |node: &usize| self.world.hosts[*node].level == FormatLevel::Compatible;
+        if survivors.iter().any(has_format_2)
+            && self.is_tight()
+            && refused_at + REFUSALS_PAUSE > bound
+        {
             return Ok(false);
         }
         let states = survivors.iter().map(|node| self.world.state(*node));

@@ -11,15 +11,15 @@ use super::link::{Link, LinkId};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Path {
     /// Shortest delay.
-    pub delay_min: Duration,
+    pub(crate) delay_min: Duration,
     /// Longest delay of a message that is not slow.
-    pub delay_max: Duration,
+    pub(crate) delay_max: Duration,
     /// One in so many messages is slow; none when 0.
-    pub slow_one_in: u64,
+    pub(crate) slow_one_in: u64,
     /// Longest delay of a slow message.
-    pub slow_max: Duration,
+    pub(crate) slow_max: Duration,
     /// One in so many requests of the ring protocol arrives twice; none when 0.
-    pub duplicate_one_in: u64,
+    pub(crate) duplicate_one_in: u64,
 }
 
 /// One end of a link.

@@ -24,7 +24,7 @@ pub enum NodeState {
 pub struct Step {
     pub at: Duration,
     /// Whether a node's own members changed their ring pointers.
-    pub ring_changed: bool,
+    pub(crate) ring_changed: bool,
 }
 
 /// An event that the driver may want to know about.

@@ -68,9 +68,9 @@ pub struct Outcome {
 
 /// The options of a run.
 #[derive(Default)]
-pub struct Manner {
+pub(crate) struct Manner {
     /// Hash all inputs and outputs.
-    pub is_hashed: bool,
+    pub(crate) is_hashed: bool,
     /// Stop at this simulated time.
     pub until: Option<Duration>,
     /// Gets a line of text for every event.
@@ -161,7 +161,7 @@ pub(super) enum Todo {
 
 /// Runs a seed to its verdict.
 #[must_use]
-pub fn run_seed(seed: u64, manner: Manner) -> Outcome {
+pub(crate) fn run_seed(seed: u64, manner: Manner) -> Outcome {
     let mut run = Run::new(seed);
     if manner.is_hashed {
         run.world.hash();
@@ -270,7 +270,7 @@ impl Run {
 
     /// Founds the ring, and plans the other nodes, the clients and the faults.
     pub(super) fn begin(&mut self) -> Result<(), String> {
-        if self.swarm.is_compatible {
+        if self.swarm.has_format_2 {
             self.world
                 .hosts
                 .iter_mut()

@@ -96,7 +96,7 @@ fn served(run: &Run, healed: &[usize]) -> Result<BTreeSet<(Key, bool)>, String> 
             let Some(record) = record.filter(|it| !is_expired(it.expiry_ms, wall_ms)) else {
                 continue;
             };
-            if !run.swarm.is_compatible && record.name.as_deref() != name {
+            if !run.swarm.has_format_2 && record.name.as_deref() != name {
                 return Err(format!("key {number} has lost its name on node {node}"));
             }
             found.insert((key, record.name.is_some() || !key.is_hashed()));

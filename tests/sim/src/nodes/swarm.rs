@@ -18,22 +18,22 @@ use super::setup::{LogSetup, Setup};
 use crate::log_script::key_of;
 
 #[derive(Clone, Debug)]
-pub struct Swarm {
+pub(crate) struct Swarm {
     pub profile: Profile,
     pub setup: Setup,
     /// How long faults are injected.
-    pub safety: Duration,
+    pub(crate) safety: Duration,
     /// The requests of the clients.
     pub load: Load,
     /// The kinds of faults that are on, each with the mean time between two of them.
     pub faults: Vec<(Act, Duration)>,
     /// Whether the ring changes only in the ways that the proof of its invariant assumes. The
     /// invariant must then hold after every change.
-    pub is_calm: bool,
+    pub(crate) is_calm: bool,
     /// Whether the ring begins with format 2, and is upgraded amid the faults.
-    pub is_compatible: bool,
+    pub(crate) has_format_2: bool,
     /// Whether a host with empty disks founds a ring while the hosts of the first one are down.
-    pub may_refound: bool,
+    pub(crate) may_refound: bool,
 }
 
 /// A kind of seed.
@@ -67,9 +67,9 @@ pub struct Load {
     /// Length of the longest value in bytes.
     pub bytes_max: u64,
     /// One in so many puts has a lifetime of a few seconds.
-    pub short_one_in: u64,
+    pub(crate) short_one_in: u64,
     /// Most requests in one burst.
-    pub burst_max: u64,
+    pub(crate) burst_max: u64,
 }
 
 /// A kind of fault that the driver injects.
@@ -124,16 +124,16 @@ pub enum Act {
 }
 
 /// In a hundred million seeds from this one on, the ring changes while a host is cut off.
-pub const ISOLATING_SEEDS: u64 = 200_000_000;
+const ISOLATING_SEEDS: u64 = 200_000_000;
 
 /// The last ten million of them have all slots, and 32 virtual nodes for each host.
-pub const FULL_SCALE_ISOLATING_SEEDS: u64 = 290_000_000;
+pub(crate) const FULL_SCALE_ISOLATING_SEEDS: u64 = 290_000_000;
 
 /// In a hundred million seeds from this one on, hosts start with empty folders and later get their real ones back.
-pub const MOUNTING_SEEDS: u64 = 300_000_000;
+pub(crate) const MOUNTING_SEEDS: u64 = 300_000_000;
 
 /// The rings of a hundred million seeds from this one on become full.
-pub const FILLING_SEEDS: u64 = 400_000_000;
+pub(crate) const FILLING_SEEDS: u64 = 400_000_000;
 
 /// The seeds from this one on route with Kademlia.
 pub const KADEMLIA_SEEDS: u64 = 1_000_000_000;
@@ -183,7 +183,7 @@ impl Variant {
 impl Swarm {
     /// The choices that follow from `seed`.
     #[must_use]
-    pub fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         let mut dice = Dice::new(seed ^ 0x5a17_0f5e_ed00);
         let variant = Variant::of(seed);
         let is_init = !matches!(variant, Variant::Usual | Variant::Open);
@@ -228,7 +228,7 @@ impl Swarm {
         let serves = !setup.doubt.needs_majority;
         Self {
             // An open ring has no folders of format 2.
-            is_compatible: serves && variant != Variant::Open && dice.one_in(4),
+            has_format_2: serves && variant != Variant::Open && dice.one_in(4),
             may_refound: serves && dice.one_in(4),
             load,
             setup,
@@ -267,7 +267,7 @@ impl Swarm {
 
     /// Whether an acknowledged write must survive a power cut.
     #[must_use]
-    pub fn is_strict(&self) -> bool {
+    pub(crate) fn is_strict(&self) -> bool {
         let sync = self.setup.log.map(|log| log.sync);
         sync == Some(SyncPolicy::Always)
     }

@@ -116,7 +116,7 @@ impl World {
     }
 
     /// Closes an end of a link. Its shard is told in its next turn.
-    pub(super) fn close_end(&mut self, link: LinkId, side: Side) {
+    fn close_end(&mut self, link: LinkId, side: Side) {
         let it = self.net.link_mut(link);
         if !it.has_open(side) {
             return;

@@ -29,7 +29,7 @@ pub struct Cost {
     pub turn_steps_max: u64,
     pub turn_exchanges_max: u64,
     /// How often a shard gave up a host that ran and was in reach.
-    pub live_given_up: u64,
+    pub(crate) live_given_up: u64,
 }
 
 impl Work {

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use engine::core::Core;
 use engine::core::mail::Parcel;
-use engine::operators::AdminRequest;
 use engine::request::Ticket;
 use harness::random::Dice;
 use proto::chord::FoundingRule;
@@ -205,7 +204,7 @@ impl World {
 
     /// The time of the next event.
     #[must_use]
-    pub fn next_at(&self) -> Option<Duration> {
+    pub(crate) fn next_at(&self) -> Option<Duration> {
         self.agenda.next_at().map(Duration::from_nanos)
     }
 
@@ -261,7 +260,7 @@ impl World {
     }
 
     /// Runs all events up to `at` and sets the clock to `at`.
-    pub fn run_to(&mut self, at: Duration) {
+    pub(crate) fn run_to(&mut self, at: Duration) {
         let at = super::net::nanos(at);
         while self.agenda.next_at().is_some_and(|next| next <= at) {
             self.step();
@@ -311,7 +310,8 @@ impl World {
 
     /// Sends an operator's request to a node. The answer comes as [`NodeEvent::Admin`]. Returns
     /// `None` until the node has begun to serve.
-    pub fn operate(&mut self, node: usize, request: AdminRequest) -> Option<Ticket> {
+    #[cfg(test)]
+    pub(crate) fn operate(&mut self, node: usize, request: AdminRequest) -> Option<Ticket> {
         self.tell(node, |ticket| Input::Admin(ticket, request))
     }
 
@@ -359,7 +359,7 @@ impl World {
         self.answers.pop_front()
     }
 
-    pub fn poll_event(&mut self) -> Option<NodeEvent> {
+    pub(crate) fn poll_event(&mut self) -> Option<NodeEvent> {
         self.node_events.pop_front()
     }
 
@@ -377,7 +377,7 @@ impl World {
 
     /// Whether the process of a node is paused, or one of its threads.
     #[must_use]
-    pub fn is_paused(&self, node: usize) -> bool {
+    pub(crate) fn is_paused(&self, node: usize) -> bool {
         let process = self.hosts[node].process.as_ref();
         process.is_some_and(|process| {
             process.is_paused || process.seats.iter().any(|it| it.thread.is_blocked())
@@ -393,7 +393,7 @@ impl World {
 
     /// A shard of the last process that has ended after it had read its log.
     #[must_use]
-    pub fn last_core(&self, node: usize, shard: u8) -> Option<&Core> {
+    pub(crate) fn last_core(&self, node: usize, shard: u8) -> Option<&Core> {
         self.hosts[node].last[usize::from(shard)].as_ref()
     }
 
@@ -412,13 +412,13 @@ impl World {
 
     /// Milliseconds by which a host's wall clock is ahead of true time.
     #[must_use]
-    pub fn ahead_ms(&self, node: usize) -> i64 {
+    pub(crate) fn ahead_ms(&self, node: usize) -> i64 {
         self.hosts[node].clock.ahead_ms(self.now)
     }
 
     /// The ring pointers of all members whose processes run, paused ones included.
     #[must_use]
-    pub fn member_states(&self) -> Vec<MemberState> {
+    pub(crate) fn member_states(&self) -> Vec<MemberState> {
         let nodes = 0..self.setup.nodes;
         let rings = nodes.filter_map(|node| self.core(node, 0)?.ring());
         let states = rings.flat_map(|ring| {

@@ -13,7 +13,7 @@ use crate::ring_net::{Plan, RingNet};
 pub(super) const SETTLE: Duration = Duration::from_secs(40);
 
 /// The percentage of lookups that return exactly the k closest nodes, and their mean rounds.
-pub fn check(net: &mut RingNet, k: usize, lookups: u32) -> (f64, f64) {
+pub(crate) fn check(net: &mut RingNet, k: usize, lookups: u32) -> (f64, f64) {
     let mut ids = Vec::from_iter(
         net.snapshots()
             .filter(|it| it.me.vnode() == 0)

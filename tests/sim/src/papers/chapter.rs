@@ -10,7 +10,7 @@ use super::table::Table;
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Chapter {
     pub title: String,
-    pub tables: Vec<Table>,
+    pub(crate) tables: Vec<Table>,
     pub plots: Vec<Plot>,
     pub gates: Vec<Gate>,
     /// Explanations that a reader of the figures needs.
@@ -41,7 +41,7 @@ impl Chapter {
 
     /// How many gates were missed.
     #[must_use]
-    pub fn misses(&self) -> usize {
+    pub(crate) fn misses(&self) -> usize {
         self.gates.iter().filter(|gate| !gate.is_met()).count()
     }
 }

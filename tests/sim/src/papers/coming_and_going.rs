@@ -10,7 +10,7 @@ use super::table3::{self, Row};
 
 /// Measures with 10,000 lookups for each rate, as the paper does. Takes minutes.
 #[must_use]
-pub fn run(progress: &Progress) -> Chapter {
+pub(crate) fn run(progress: &Progress) -> Chapter {
     let steps = usize::try_from(table3::steps(SEEDS)).unwrap_or(usize::MAX);
     progress.begin("joins and leaves", steps);
     let rows = table3::run(SEEDS, &mut |ended| progress.advance(ended));

@@ -8,7 +8,7 @@
 /// # Panics
 /// If `shape` is 0, or `share` is not between 0 and 1.
 #[must_use]
-pub fn quantile(shape: u16, share: f64) -> f64 {
+pub(crate) fn quantile(shape: u16, share: f64) -> f64 {
     assert!(shape > 0 && share > 0.0 && share < 1.0, "a probability");
     let (mut low, mut high) = (0.0, 1.0);
     while below(shape, high) < share {

@@ -3,17 +3,17 @@
 
 /// Mean path length in a ring of `nodes`, with its 1st and 99th percentile (ToN Fig. 10).
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct PathLength {
+pub(crate) struct PathLength {
     pub nodes: usize,
     pub mean: f64,
     /// 1st percentile.
-    pub low: u64,
+    pub(crate) low: u64,
     /// 99th percentile.
     pub high: u64,
 }
 
 /// ToN Fig. 10: base-2 fingers, successor lists of one.
-pub const PATH_LENGTHS: [PathLength; 8] = [
+pub(crate) const PATH_LENGTHS: [PathLength; 8] = [
     path(128, 3.39, 1, 6),
     path(256, 3.88, 1, 7),
     path(512, 4.38, 1, 7),
@@ -33,7 +33,7 @@ pub fn path_length(nodes: usize) -> f64 {
 /// A row of ToN Table II: N = 1,000, s = 20, 10,000 lookups after each node failed with probability
 /// `share`. No lookup failed.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Failures {
+pub(crate) struct Failures {
     /// Probability that a node fails.
     pub share: f64,
     /// Mean path length.
@@ -42,7 +42,7 @@ pub struct Failures {
     pub timeouts: f64,
 }
 
-pub const FAILURES: [Failures; 6] = [
+pub(crate) const FAILURES: [Failures; 6] = [
     failures(0.0, 3.84, 0.0),
     failures(0.1, 4.03, 0.60),
     failures(0.2, 4.22, 1.17),
@@ -53,16 +53,16 @@ pub const FAILURES: [Failures; 6] = [
 
 /// A row of ToN Fig. 8 and 9: keys per node, divided by their mean; N = 10,000.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Balance {
+pub(crate) struct Balance {
     /// Virtual nodes per node.
     pub virtual_nodes: u16,
     /// 1st percentile.
-    pub low: f64,
+    pub(crate) low: f64,
     /// 99th percentile.
     pub high: f64,
 }
 
-pub const BALANCES: [Balance; 5] = [
+pub(crate) const BALANCES: [Balance; 5] = [
     balance(1, 0.01, 4.6),
     balance(5, 0.26, 2.3),
     balance(10, 0.41, 1.9),
@@ -71,7 +71,7 @@ pub const BALANCES: [Balance; 5] = [
 ];
 
 /// Mean forwards with 16 successors: nodes, bits of a finger digit, mean.
-pub const BASES: [(usize, u8, f64); 4] = [
+pub(crate) const BASES: [(usize, u8, f64); 4] = [
     (1_000, 1, 3.9),
     (1_000, 4, 2.5),
     (10_000, 1, 5.6),

@@ -21,7 +21,7 @@ pub enum Scale {
 
 impl Scale {
     #[must_use]
-    pub const fn choose(self, full: usize, quick: usize) -> usize {
+    pub(crate) const fn choose(self, full: usize, quick: usize) -> usize {
         match self {
             Self::Full => full,
             Self::Quick => quick,
@@ -61,7 +61,7 @@ impl Progress {
         self.0.inc(1);
     }
 
-    pub fn advance(&self, steps: u64) {
+    pub(crate) fn advance(&self, steps: u64) {
         self.0.inc(steps);
     }
 
@@ -78,7 +78,7 @@ impl Progress {
 
 /// How many lookups to make in how many rings, and in which way.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Rounds {
+pub(crate) struct Rounds {
     /// Hosts per ring.
     pub hosts: usize,
     pub rings: usize,
@@ -86,7 +86,7 @@ pub struct Rounds {
     pub lookups: usize,
     pub mode: LookupMode,
     /// Share of the hosts that die before the lookups.
-    pub dying: f64,
+    pub(crate) dying: f64,
     /// Whether the neighbours of the dead hosts have noticed.
     pub is_noticed: bool,
 }
@@ -94,7 +94,7 @@ pub struct Rounds {
 impl Rounds {
     /// Recursive lookups in rings without dead hosts.
     #[must_use]
-    pub const fn of(hosts: usize, rings: usize, lookups: usize) -> Self {
+    pub(crate) const fn of(hosts: usize, rings: usize, lookups: usize) -> Self {
         Self {
             hosts,
             rings,
@@ -108,7 +108,7 @@ impl Rounds {
     /// Makes the lookups in rings set up by `setup`. Each ring has its own name, and so other
     /// positions.
     #[must_use]
-    pub fn run(&self, setup: &Setup, progress: &Progress) -> Found {
+    pub(crate) fn run(&self, setup: &Setup, progress: &Progress) -> Found {
         let mut found = Found::default();
         let begun = Instant::now();
         for round in 0..self.rings {
@@ -135,11 +135,11 @@ pub struct Found {
     /// Nodes contacted other than the origin, the owner included.
     pub rpcs: Histogram,
     /// Nodes contacted other than the origin, up to the predecessor of the position.
-    pub forwards: Histogram,
+    pub(crate) forwards: Histogram,
     /// Distinct dead nodes met by a lookup.
     pub dead_met: Histogram,
     /// Mean of `dead_met` in each ring.
-    pub dead_by_ring: Vec<f64>,
+    dead_by_ring: Vec<f64>,
     /// Lookups that ended without an owner.
     pub failed: u64,
     /// Lookups that named a member other than the owner.
@@ -158,7 +158,7 @@ impl Found {
 
     /// Standard deviation of `dead_by_ring`.
     #[must_use]
-    pub fn dead_deviation(&self) -> f64 {
+    pub(crate) fn dead_deviation(&self) -> f64 {
         let count = self.dead_by_ring.len() as f64;
         let mean = self.dead_by_ring.iter().sum::<f64>() / count;
         let squares = self.dead_by_ring.iter().map(|one| (one - mean).powi(2));

@@ -113,7 +113,7 @@ impl Column {
 
 impl Cell {
     #[must_use]
-    pub fn maybe(figure: Option<f64>, decimals: u8) -> Self {
+    pub(crate) fn maybe(figure: Option<f64>, decimals: u8) -> Self {
         figure.map_or(Self::Empty, |figure| Self::Figure(figure, decimals))
     }
 

@@ -40,7 +40,7 @@ pub struct Row {
     /// Measured under the paper's conditions.
     pub ours: Measured,
     /// Measured with the production pace of stabilisation and nothing else changed.
-    pub adaptive: Measured,
+    pub(crate) adaptive: Measured,
 }
 
 /// How many lookups a whole table makes: the total that `progress` counts up to.

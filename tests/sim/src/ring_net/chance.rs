@@ -21,7 +21,7 @@ pub enum Delay {
 
 impl Delay {
     /// The delay of one message from node `from` to node `to`.
-    pub fn draw(&self, from: u32, to: u32, dice: &mut Dice) -> Duration {
+    pub(crate) fn draw(&self, from: u32, to: u32, dice: &mut Dice) -> Duration {
         match *self {
             Self::Fixed(delay) => delay,
             Self::UpTo(most) => most.mul_f64(unit(dice)),

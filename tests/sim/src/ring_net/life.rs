@@ -85,7 +85,7 @@ impl RingNet {
 
     /// The same in a variant. The members have not measured any round trips yet.
     #[must_use]
-    pub fn placed_with(plan: Plan, variant: Variant, count: u32) -> Self {
+    pub(crate) fn placed_with(plan: Plan, variant: Variant, count: u32) -> Self {
         let mut net = Self::empty(plan).with(variant);
         let member = |index| {
             let peer = Peer::derive(&net.params, &net.names.of(index), 0);
@@ -178,7 +178,8 @@ impl RingNet {
 
     /// Puts `index` on one side of a partition. Hosts of different sides cannot reach each other.
     /// Every host starts on side 0.
-    pub fn set_side(&mut self, index: u32, side: u8) {
+    #[cfg(test)]
+    pub(crate) fn set_side(&mut self, index: u32, side: u8) {
         self.sides.insert(index, side);
     }
 
@@ -227,7 +228,7 @@ impl RingNet {
 
     /// Whether `index` runs.
     #[must_use]
-    pub fn is_up(&self, index: u32) -> bool {
+    pub(crate) fn is_up(&self, index: u32) -> bool {
         let slot = self.hosts.get(index as usize);
         slot.is_some_and(|slot| slot.up().is_some())
     }

@@ -126,7 +126,7 @@ impl Subject {
     }
 
     /// Takes the answers so far.
-    pub fn poll_answers(&mut self) -> Vec<(u64, Answer)> {
+    pub(crate) fn poll_answers(&mut self) -> Vec<(u64, Answer)> {
         std::mem::take(&mut self.answers)
     }
 
@@ -151,7 +151,7 @@ impl Subject {
 
     /// When to call [`Subject::handle_timeout`].
     #[must_use]
-    pub fn poll_timeout(&self) -> Option<Duration> {
+    pub(crate) fn poll_timeout(&self) -> Option<Duration> {
         self.owner.poll_timeout()
     }
 
@@ -162,7 +162,7 @@ impl Subject {
 
     /// Whether the log is closed and has no more jobs.
     #[must_use]
-    pub fn is_at_rest(&self) -> bool {
+    pub(crate) fn is_at_rest(&self) -> bool {
         self.owner.shard().is_log_at_rest()
     }
 

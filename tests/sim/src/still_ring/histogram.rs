@@ -37,7 +37,8 @@ impl Histogram {
     }
 
     #[must_use]
-    pub fn deviation(&self) -> f64 {
+    #[cfg(test)]
+    pub(crate) fn deviation(&self) -> f64 {
         let mean = self.mean();
         let weighted = self.counts.iter().zip(0u32..);
         let squares = weighted.map(|(count, number)| {
@@ -49,7 +50,7 @@ impl Histogram {
 
     /// The smallest number that is not exceeded by `share` of all numbers counted.
     #[must_use]
-    pub fn quantile(&self, share: f64) -> u64 {
+    pub(crate) fn quantile(&self, share: f64) -> u64 {
         let rank = (self.total() as f64 * share).ceil().max(1.0) as u64;
         let mut seen = 0;
         for (count, number) in self.counts.iter().zip(0..) {

@@ -33,7 +33,7 @@ impl Walked {
     /// Nodes contacted other than the origin, up to the predecessor of the position: the path
     /// length of the papers.
     #[must_use]
-    pub fn forwards(&self) -> u64 {
+    pub(crate) fn forwards(&self) -> u64 {
         self.rpcs().saturating_sub(1)
     }
 

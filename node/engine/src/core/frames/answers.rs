@@ -92,7 +92,7 @@ impl Core {
 
     /// Handles an answer that is not for the gateway.
     #[inline(never)]
-    pub(in crate::core) fn take_answer(
+    fn take_answer(
         &mut self,
         request: RequestId,
         from: &NodeName,

@@ -67,7 +67,7 @@ impl ApiConnections {
 }
 
 /// A longer word is refused before it has arrived.
-pub(super) fn word_bytes_max(value_max: usize) -> usize {
+fn word_bytes_max(value_max: usize) -> usize {
     program_bytes_max(value_max).max(resp::COMMAND_BYTES_MAX)
 }
 

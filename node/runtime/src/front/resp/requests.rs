@@ -79,7 +79,7 @@ impl Turn<'_> {
     }
 
     /// Whether a program can read wherever a plain read can.
-    pub(super) fn may_query(&self) -> bool {
+    fn may_query(&self) -> bool {
         self.core.protocol().queries_every_slot()
             || self.core.levels().own().writes_format() && !self.core.replica().has_partners()
     }

@@ -243,7 +243,7 @@ impl Log {
     }
 
     /// Poisons the log, but keeps the batches in flight: those before the failed one still count.
-    pub(super) fn failed_write(&mut self, reason: String) {
+    fn failed_write(&mut self, reason: String) {
         if !self.is_poisoned() {
             self.state = State::Poisoned(reason);
         }
@@ -319,7 +319,7 @@ impl Log {
         self.give_up();
     }
 
-    pub(super) fn give_up(&mut self) {
+    fn give_up(&mut self) {
         let waiting = self.closed.front().or(self.open.as_ref());
         let first = self.flight.first().or(waiting.map(|batch| batch.first));
         self.flight.clear();

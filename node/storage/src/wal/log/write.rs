@@ -81,7 +81,7 @@ impl Log {
 
     /// Closes the open batch, if there is one, and opens one with room for `bytes`.
     #[cold]
-    pub(super) fn next_batch(&mut self, bytes: usize) -> Result<(), AppendError> {
+    fn next_batch(&mut self, bytes: usize) -> Result<(), AppendError> {
         if self.open.is_some() {
             if self.closed.len() >= CLOSED_MAX {
                 return Err(AppendError::Busy);
@@ -103,7 +103,7 @@ impl Log {
     }
 
     /// The greatest offset at which the current segment would end with an entry of `bytes` more.
-    pub(super) fn end_after(&self, bytes: usize) -> u64 {
+    fn end_after(&self, bytes: usize) -> u64 {
         let open = self.open.as_ref().map_or(0, Batch::padded_bytes);
         self.tail.offset + open + self.batch_bytes(bytes)
     }
@@ -133,7 +133,7 @@ impl Log {
     }
 
     /// Opens a batch with room for `bytes` at the end of the log.
-    pub(super) fn open_batch(&mut self, bytes: usize) -> Result<(), AppendError> {
+    fn open_batch(&mut self, bytes: usize) -> Result<(), AppendError> {
         let needed = self.batch_bytes(bytes);
         let segment_bytes = u64::from(self.config.segment_bytes);
         assert!(
@@ -168,7 +168,7 @@ impl Log {
 
     /// Moves on to the next segment. This fails as long as the current segment is not ready, and on
     /// a full disk if no other segment is ready.
-    pub(super) fn rotate(&mut self) -> Result<(), AppendError> {
+    fn rotate(&mut self) -> Result<(), AppendError> {
         if !self.tail.is_made {
             return Err(AppendError::Busy);
         }
@@ -420,7 +420,7 @@ impl Log {
         Some(op)
     }
 
-    pub(super) fn plan_making(&mut self) {
+    fn plan_making(&mut self) {
         if !self.tail.is_made {
             return self.maker.make(self.tail.plan);
         }

@@ -23,7 +23,7 @@ pub struct Changes {
 
 impl Changes {
     /// The events that may follow the founding.
-    pub const EVENTS: [&str; 4] = ["restart", "kill", "stalls", "staggered"];
+    pub(crate) const EVENTS: [&str; 4] = ["restart", "kill", "stalls", "staggered"];
 
     /// Founds the ring, and goes through the events whose names `is_wanted` accepts.
     pub fn run(self, is_wanted: impl Fn(&str) -> bool) -> Vec<Outcome> {

@@ -21,7 +21,7 @@ fn ring_of(seed: u64, needs_majority: bool) -> Run {
     };
     swarm.setup.doubt.needs_majority = needs_majority;
     (swarm.profile, swarm.faults) = (Profile::Ring, Vec::new());
-    (swarm.is_calm, swarm.is_compatible, swarm.may_refound) = (false, false, false);
+    (swarm.is_calm, swarm.has_format_2, swarm.may_refound) = (false, false, false);
     let mut run = Run::of(swarm);
     run.workload.is_active = true;
     run.begin().unwrap();
