@@ -311,7 +311,11 @@ impl World {
     /// Sends an operator's request to a node. The answer comes as [`NodeEvent::Admin`]. Returns
     /// `None` until the node has begun to serve.
     #[cfg(test)]
-    pub(crate) fn operate(&mut self, node: usize, request: AdminRequest) -> Option<Ticket> {
+    pub(crate) fn operate(
+        &mut self,
+        node: usize,
+        request: engine::operators::AdminRequest,
+    ) -> Option<Ticket> {
         self.tell(node, |ticket| Input::Admin(ticket, request))
     }
 
