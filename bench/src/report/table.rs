@@ -19,7 +19,7 @@ impl Table {
         }
     }
 
-    /// Adds a row. Bars in the text are escaped, missing cells stay empty.
+    /// Adds a row. Missing cells stay empty.
     pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
         let mut row = Vec::from_iter(cells);
         row.resize(self.rows[0].len(), String::new());

@@ -297,7 +297,7 @@ impl Leadership {
     pub(crate) fn plan_reminder(&mut self, cx: &Context<'_>) {
         if !self.is_named {
             // The other host takes its slots one after the other, and needs no reminder meanwhile.
-            let is_busy = cx.host.reach.is_being_claimed(cx.now.mono);
+            let is_busy = cx.host.claimants.is_being_claimed(cx.now.mono);
             let pause = if is_busy { RETRY * 4 } else { RETRY };
             self.due.get_or_insert(cx.now.mono + pause);
         }
@@ -463,14 +463,12 @@ impl Leadership {
         // Other hosts may have records too: those that serve slots of this one, the founder of a new ring, those that
         // have left it, and those that have shown a copy during a doubt.
         let left = host
-            .reach
             .left
             .iter()
             .filter(|_| !planted::is(Bug::LeaverNotAsked));
         let extra_hosts = self.doubt.iter().flat_map(|it| &it.extra_hosts);
         hosts.extend(
-            host.reach
-                .reminding
+            host.reminding
                 .iter()
                 .chain(host.founder())
                 .chain(left)
@@ -536,7 +534,7 @@ impl Leadership {
             let mut hosts = evidence.unasked();
             if hosts.is_empty() && cx.protocol().logs_memberships() && !evidence.is_conclusive() {
                 let after = cx.host.placement.hosts_after(cx.slot);
-                let others: BTreeSet<_> = after.chain(&cx.host.reach.reminding).collect();
+                let others: BTreeSet<_> = after.chain(&cx.host.reminding).collect();
                 hosts.extend(
                     others
                         .into_iter()
@@ -713,7 +711,7 @@ fn take_copies(
     }
     // A stale copy is not passed on, because it could bring deleted values back.
     let may_push = cx.protocol().shares_during_claim() && !cx.hard_state().is_stale;
-    let left = cx.host.reach.left.clone();
+    let left = cx.host.left.clone();
     repair.choose_source(
         |it| may_push && evidence.is_keeper(it) && !left.contains(it),
         cx,

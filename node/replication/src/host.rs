@@ -6,6 +6,7 @@
 //! when enough hosts of its group have answered that they can write (`SlotState::choose_deputy`). So the host
 //! gives up no slot that the others cannot serve.
 
+mod claimants;
 pub(crate) mod context;
 pub(crate) mod credit;
 mod floor_table;
@@ -29,6 +30,7 @@ use proto::rank::Rank;
 use proto::slot::Slot;
 use storage::wal::names::Lsn;
 
+use self::claimants::Claimants;
 use self::floor_table::Floors;
 use self::hang::{DiskState, Hang};
 use self::placement::Placement;
@@ -38,6 +40,7 @@ use self::room::Room;
 use self::scheduler::Scheduler;
 use crate::config::ReplicaConfig;
 use crate::copies::Copies;
+use crate::fallback::Detours;
 use crate::output::Output;
 use crate::report::WorkCounts;
 use crate::rounds::Rounds;
@@ -54,6 +57,14 @@ pub(crate) struct Host {
     pub(crate) rules: Rules,
     pub(crate) placement: Placement,
     pub(crate) reach: Reach,
+    pub(crate) claimants: Claimants,
+    pub(crate) detours: Unhashed<Detours>,
+    /// The deadlines of progress count on this time beyond `reach_timeout`.
+    pub(crate) slack: Unhashed<Duration>,
+    /// Hosts that have left the ring and may still hand over records.
+    pub(crate) left: BTreeSet<NodeName>,
+    /// Hosts that serve slots of this one. They may not be among the hosts after this one.
+    pub(crate) reminding: BTreeSet<NodeName>,
     pub(crate) floors: Unhashed<Floors>,
     /// The slots with more stale records than one step can set aside. The timers go on with one slot at a time.
     pub(crate) setting_aside: BTreeSet<Slot>,
@@ -115,6 +126,11 @@ impl Host {
             rules: Rules::new(),
             placement,
             reach: Reach::default(),
+            claimants: Claimants::default(),
+            detours: Unhashed::default(),
+            slack: Unhashed::default(),
+            left: BTreeSet::new(),
+            reminding: BTreeSet::new(),
             floors: Unhashed::default(),
             setting_aside: BTreeSet::new(),
             first_changes: VecDeque::new(),
@@ -187,7 +203,7 @@ impl Host {
 
     /// The time that a host has for an answer, unless [`Host::urgent_timeout`] applies.
     pub(crate) fn timeout(&self) -> Duration {
-        let timeout = (self.config.reach_timeout + self.reach.slack.0) * TIMEOUT_FACTOR;
+        let timeout = (self.config.reach_timeout + self.slack.0) * TIMEOUT_FACTOR;
         match self.hang.has_incident() {
             // The other disks may hang like this one. `urgent_timeout` halves the sum, and so gets the slack once.
             true => timeout + self.hang.slack() * 2,

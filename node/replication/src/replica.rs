@@ -303,7 +303,7 @@ impl Replica {
         // missed it too. This precedes the step, which also notes the sender, so that its first reminder is recognised.
         if request == Request::Remind
             && !self.slots.doubtful.is_empty()
-            && self.host.reach.reminding.insert(from.clone())
+            && self.host.reminding.insert(from.clone())
         {
             self.retry_doubts(from, |evidence| !evidence.has_asked(from));
         }
@@ -400,7 +400,7 @@ impl Replica {
 
     /// Stretches the deadlines of progress, because this shard or a peer is short of processor time.
     pub const fn set_slack(&mut self, slack: Duration) {
-        self.host.reach.slack.0 = slack;
+        self.host.slack.0 = slack;
     }
 
     /// The shard has had requests of clients, so background work has to leave time for the next ones.
@@ -471,7 +471,7 @@ impl Replica {
 
     pub fn end_forming(&mut self, copies: &mut impl Copies, now: Now) {
         self.host.scheduler.pace.0.is_held = false;
-        self.host.reach.expect_claims(now.mono);
+        self.host.claimants.expect_claims(now.mono);
         self.resume(copies, now);
     }
 
@@ -505,7 +505,7 @@ impl Replica {
     pub fn handle_unreachable(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
         // A host that leaves has to remember which others have left.
         if !self.host.departure.is_leaving {
-            self.host.reach.left.remove(host);
+            self.host.left.remove(host);
         }
         self.unconfirmed.remove(host);
         // The host can no longer be a deputy, and is no longer asked whether it is full.
@@ -517,7 +517,7 @@ impl Replica {
 
     /// A host leaves the ring. It serves nothing any more, but still hands over records.
     pub fn handle_leaving(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
-        self.host.reach.left.insert(host.clone());
+        self.host.left.insert(host.clone());
         let is_meant = |state: &SlotState| state.leadership.is_leading() || state.depends_on(host);
         self.tell_each(self.slots.select(is_meant), copies, now, |state, cx| {
             state.handle_leaving(host, cx);
@@ -743,7 +743,7 @@ impl Replica {
         if let Some(peer) = peer {
             self.host.rounds.reset(peer, self.host.rounds.shards(peer));
         }
-        self.host.reach.detours.0.lose(host);
+        self.host.detours.0.lose(host);
         if self.host.founder() == Some(host) {
             self.host.scheduler.credit.0.forget_founder();
         }

@@ -370,7 +370,7 @@ impl SlotState {
             if is_over {
                 // The gate opens again, unless a released learner is still busy claiming other slots. Its late claim
                 // would leave the outcomes of new writes unknown.
-                let is_busy = |it| cx.host.reach.is_claiming(it, cx.now.mono);
+                let is_busy = |it| cx.host.claimants.is_claiming(it, cx.now.mono);
                 let is_coming = self.learners.released().any(is_busy);
                 self.gate.yields_until = is_coming.then(|| cx.now.mono + HAND_OVER_PAUSE);
             }
@@ -429,7 +429,7 @@ impl SlotState {
             host.room.is_writable(it) && group.contains(it) && !host.reach.is_away(cx.slot, it)
         };
         let able = || host.placement.hosts_after(cx.slot).filter(is_able);
-        let deputy = able().find(|it| !host.reach.left.contains(it))?;
+        let deputy = able().find(|it| !host.left.contains(it))?;
         host.are_enough(able().count(), group.len())
             .then(|| deputy.clone())
     }
@@ -525,7 +525,7 @@ impl SlotState {
     /// Claims the slot anew, and also asks this host. With ranks, only a claim takes records of
     /// other copies.
     pub(crate) fn claim_with(&mut self, host: &NodeName, cx: &mut Context<'_>) {
-        cx.host.reach.reminding.insert(host.clone());
+        cx.host.reminding.insert(host.clone());
         let peer = cx.host.outbox.senders.find(host);
         let queue = cx.stream.queue();
         let others = queue.and_then(|it| it.quorum.count(|other| Some(*other) != peer));
@@ -613,7 +613,7 @@ impl SlotState {
         // about to claim them.
         let is_passing = !self.leadership.is_named
             && group.is_some_and(|it| it.membership.group.len() == 1)
-            && cx.host.reach.expects_claims(cx.now.mono)
+            && cx.host.claimants.expects_claims(cx.now.mono)
             && !cx.copies.has_records(slot);
         let may_wait = |other: &NodeName, cx: &Context<'_>| {
             // A write that has missed the host may need it for its quorum, and can reach it only through a repair.
@@ -940,14 +940,14 @@ impl SlotState {
         // the host starts over. So none is sent while a learner catches up, or while the claims after the forming of
         // the ring are coming.
         let may_remind = self.learners.is_empty()
-            && !cx.host.reach.expects_claims(cx.now.mono)
+            && !cx.host.claimants.expects_claims(cx.now.mono)
             && !planted::is(Bug::NoReminder);
         // A host that is claiming other slots gets no reminder either. The claims of other hosts do not count, or many
         // joiners would come one by one.
         let is_claiming = |cx: &Context<'_>| {
             self.follower
                 .peek_nearest(cx)
-                .is_some_and(|it| cx.host.reach.is_claiming(it, cx.now.mono))
+                .is_some_and(|it| cx.host.claimants.is_claiming(it, cx.now.mono))
         };
         // A host that this one knows only by a referral may serve already, and claims only when reminded.
         let is_referred = self.leadership.has_doubt() && self.follower.nearest.is_some();

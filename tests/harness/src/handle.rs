@@ -43,7 +43,7 @@ impl Node {
 
     /// Runs a command of `chordite` against the admin API.
     pub fn command(&self, args: &[&str]) -> Finished {
-        admin::command(self.admin, args)
+        admin::begin(self.admin, None, args).wait(admin::PATIENCE)
     }
 
     /// Kills the node with SIGKILL, and waits until it is gone.

@@ -9,6 +9,7 @@ use proto::message::Role;
 use rustix::process::Signal;
 use serde_json::Value;
 
+use crate::admin;
 use crate::certs::{Authority, Subject};
 use crate::circle::{self, Circle};
 use crate::deadline::{self, secs};
@@ -19,7 +20,6 @@ use crate::native::{Native, Own};
 use crate::process::{self, Process};
 use crate::serve::{Plan, Serve};
 use crate::test_slots::Permit;
-use crate::{admin, binaries};
 
 pub struct Hosts {
     /// A change of a plan applies from the next start of its host.
@@ -214,17 +214,10 @@ impl Hosts {
         self.begin(host, args).wait(admin::PATIENCE)
     }
 
-    /// Starts such a command in the host's namespace. A process does not inherit that of [`Self::at`], and would send
-    /// its request into the machine's network.
+    /// Starts such a command in the host's namespace.
     pub fn begin(&self, host: usize, args: &[&str]) -> Process {
-        let (program, admin) = (binaries::chordite(), self.plans[host].admin().to_string());
-        let args = [args, &["-a", &admin]].concat();
-        let Some(switch) = &self.switch else {
-            return Process::start(&program, &args);
-        };
-        let (namespace, program) = (switch.name(host), program.display().to_string());
-        let exec = ["netns", "exec", &namespace, &program];
-        Process::start(Path::new("ip"), &[&exec[..], &args].concat())
+        let namespace = self.switch.as_ref().map(|it| it.name(host));
+        admin::begin(self.plans[host].admin(), namespace.as_deref(), args)
     }
 
     pub fn metric(&self, host: usize, name: &str) -> u64 {

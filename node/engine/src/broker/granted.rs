@@ -133,10 +133,10 @@ impl Granted {
 impl<'a> LeaseRequest<'a> {
     /// Parses the words after the name of the call.
     pub(super) fn parse(mut words: Bulks<'a>) -> Option<Self> {
-        let [host, core, old_token, token] = words.array();
+        let [host, shard, old_token, token] = words.array();
         let host = NodeName::parse(str::from_utf8(host).ok()?).ok()?;
         Some(Self {
-            holder: (host, *core.first()?),
+            holder: (host, *shard.first()?),
             old_token: bulks::number(old_token),
             token: bulks::number(token),
             changes: words,

@@ -177,10 +177,19 @@ impl Handover {
                     .leases
             }
         };
-        for [host, core, first_token, token, pushes, pushed_bytes, topics] in words.groups() {
+        for [
+            host,
+            shard,
+            first_token,
+            token,
+            pushes,
+            pushed_bytes,
+            topics,
+        ] in words.groups()
+        {
             let host = NodeName::parse(str::from_utf8(host).ok()?).ok()?;
             let lease = leases
-                .entry((host, *core.first()?))
+                .entry((host, *shard.first()?))
                 .or_insert_with(|| Granted {
                     token: bulks::number(token),
                     flow: Some(Flow::resumed(

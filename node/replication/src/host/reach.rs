@@ -3,9 +3,6 @@
 //!
 //! A host is *lost* for all slots if it is in the field `lost`, and *refusing* only for single slots. [`Reach::is_away`]
 //! covers both. The slots route their writes by it, so that a write does not wait for a host that will not store it.
-//!
-//! The file also keeps the other facts about peers that all slots share: which of them claim slots, have left the
-//! ring, or need a detour.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,7 +11,6 @@ use proto::peer::NodeName;
 use proto::slot::Slot;
 
 use super::refusals::Refusals;
-use crate::fallback::Detours;
 use crate::unhashed::Unhashed;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -31,17 +27,6 @@ pub(crate) struct Reach {
     pub(crate) retry_at: Option<Duration>,
     /// When other hosts last answered any request.
     heard_at: Unhashed<BTreeMap<NodeName, Duration>>,
-    /// The hosts that have lately claimed slots which this one served, and when they last did.
-    claimed_at: BTreeMap<NodeName, Duration>,
-    /// After the ring has formed: until when the other hosts need no reminder to claim their slots.
-    patient_until: Duration,
-    /// The deadlines of progress count on this time beyond `reach_timeout`.
-    pub(crate) slack: Unhashed<Duration>,
-    pub(crate) detours: Unhashed<Detours>,
-    /// Hosts that have left the ring and may still hand over records.
-    pub(crate) left: BTreeSet<NodeName>,
-    /// Hosts that serve slots of this one. They may not be among the hosts after this one.
-    pub(crate) reminding: BTreeSet<NodeName>,
 }
 
 impl Reach {
@@ -120,37 +105,6 @@ impl Reach {
     /// Whether a host has answered any request after this time.
     pub(crate) fn has_answered(&self, host: &NodeName, since: Duration) -> bool {
         self.heard_at.0.get(host).is_some_and(|at| *at > since)
-    }
-
-    /// Another host has claimed a slot that this one served.
-    pub(crate) fn note_claim(&mut self, by: &NodeName, now: Duration) {
-        self.claimed_at.retain(|_, at| now < *at + RETRY);
-        self.claimed_at.insert(by.clone(), now);
-        if self.expects_claims(now) {
-            self.expect_claims(now);
-        }
-    }
-
-    /// The ring has formed, and the other hosts notice that at about the same time.
-    pub(crate) fn expect_claims(&mut self, now: Duration) {
-        self.patient_until = now + RETRY * 2;
-    }
-
-    /// Whether the claims that follow the forming of the ring are still coming.
-    pub(crate) fn expects_claims(&self, now: Duration) -> bool {
-        now < self.patient_until
-    }
-
-    /// Whether another host takes over slots of this one, and claims the next ones soon.
-    pub(crate) fn is_being_claimed(&self, now: Duration) -> bool {
-        self.claimed_at.values().any(|at| now < *at + RETRY)
-    }
-
-    /// Whether another host has lately claimed a slot that this one served.
-    pub(crate) fn is_claiming(&self, host: &NodeName, now: Duration) -> bool {
-        self.claimed_at
-            .get(host)
-            .is_some_and(|at| now < *at + RETRY)
     }
 
     /// The lost hosts to try again, and the slots whose refusals have ended, if it is time to do so.

@@ -333,7 +333,7 @@ impl Replica {
     pub fn returning(&self, slot: Slot) -> impl Iterator<Item = &Peer> {
         let has_rival = self.share(slot).is_some_and(|it| it.leadership.has_rival);
         let reach = &self.host.reach;
-        let is_out = |host: &NodeName| reach.is_lost(host) || reach.left.contains(host);
+        let is_out = |host: &NodeName| reach.is_lost(host) || self.host.left.contains(host);
         // This condition is the same for all lost nodes, so it keeps all of them or none.
         let lost = self
             .places()
@@ -345,10 +345,7 @@ impl Replica {
     /// The next host on a detour around a broken link (`node/replication/src/fallback.rs`). A claimant passes the
     /// slot's requests to a replica that has refused its claims, and that replica passes them to the owner.
     pub fn detour(&self, slot: Slot, now: Duration) -> Option<&NodeName> {
-        let (host, state) = (
-            self.host.reach.detours.0.get(slot, now)?,
-            self.slots.get(slot)?,
-        );
+        let (host, state) = (self.host.detours.0.get(slot, now)?, self.slots.get(slot)?);
         // The entry may be out of date. It holds for a replica that still follows that host, and for a claimant that
         // the ring still names and the replicas still refuse.
         let is_rejected = state.leadership.is_named && state.leadership.is_rejected();
@@ -360,7 +357,7 @@ impl Replica {
 
     /// The hosts that have told this one that they leave the ring, and still run.
     pub fn leavers(&self) -> impl Iterator<Item = &NodeName> {
-        self.host.reach.left.iter()
+        self.host.left.iter()
     }
 
     /// The hosts that owe answers. Some come twice.
@@ -404,7 +401,7 @@ impl Replica {
         let mut followers = self.slots.iter().map(|(_, state)| &state.follower);
         // A host without records does not wait for neighbours that it cannot reach.
         let is_out = |it: &NodeName| {
-            self.host.reach.left.contains(it) || self.was_empty && self.host.reach.is_lost(it)
+            self.host.left.contains(it) || self.was_empty && self.host.reach.is_lost(it)
         };
         let is_last = self.places().neighbours().all(is_out);
         // The last host may stop for a restart, because its records return with it. It may not leave for good with

@@ -255,7 +255,7 @@ impl Replica {
         }
         if self.serves_all_slots() && !served_all_slots {
             // The take-over has ended, and with it the reasons to ask these hosts or to wait longer for answers.
-            self.host.reach.reminding.clear();
+            self.host.reminding.clear();
             self.host.scheduler.credit.0.forget_founder();
             self.host.is_new = false;
         }

@@ -202,7 +202,7 @@ impl SlotState {
         if let Some(host) = self.nearer(from, distance, cx) {
             self.follower.check(cx);
             if self.followed() == Some(&host) {
-                cx.host.reach.detours.0.set(cx.slot, &host, cx.now.mono);
+                cx.host.detours.0.set(cx.slot, &host, cx.now.mono);
             }
             return cx.reply(to, Response::Follows { host });
         }
@@ -213,13 +213,12 @@ impl SlotState {
             None if cx.protocol().logs_memberships() => return cx.reply(to, follows_itself(cx)),
             _ => {}
         }
-        cx.host.reach.left.remove(from);
+        cx.host.left.remove(from);
         // The claimant needs the records that this host is still taking from others, and those of
         // hosts that have left the ring and are still up. Two hosts that leave do not name each
         // other: a claimant would never come to an end.
         let left = cx
             .host
-            .reach
             .left
             .iter()
             .filter(|_| !cx.host.departure.is_leaving);
@@ -238,7 +237,7 @@ impl SlotState {
             && self.leadership.is_complete()
             && !self.learners.contains(from);
         if self.leadership.is_leading() && !is_rival {
-            cx.host.reach.note_claim(from, cx.now.mono);
+            cx.host.claimants.note_claim(from, cx.now.mono);
         }
         if !self.leadership.is_replica() {
             // If the claimant does not serve in the end, another host needs the records.
@@ -397,7 +396,7 @@ impl SlotState {
 
     /// Handles a *reminder*: a host serves a slot for which its ring names this one, and asks this one to claim it.
     fn take_reminder(&mut self, (from, to): Requester<'_>, cx: &mut Context<'_>) {
-        cx.host.reach.reminding.insert(from.clone());
+        cx.host.reminding.insert(from.clone());
         // The sender wants the claim, so that waits neither for a check of the followed host nor for a pause.
         self.follower.end_check();
         self.leadership.due = None;
@@ -418,7 +417,7 @@ impl SlotState {
         needs_deputy: bool,
         cx: &mut Context<'_>,
     ) -> Option<Response> {
-        cx.host.reach.left.remove(from);
+        cx.host.left.remove(from);
         // A learner does not serve the slot, whatever it did before.
         if self.followed() == Some(from) {
             self.follower.unfollow();

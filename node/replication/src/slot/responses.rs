@@ -100,7 +100,7 @@ impl SlotState {
                 .nearer_than(cx.host.placement.own_distance(cx.slot))
                 .is_some()
         {
-            cx.host.reach.detours.0.set(cx.slot, from, cx.now.mono);
+            cx.host.detours.0.set(cx.slot, from, cx.now.mono);
         }
         match is_current {
             true => self.follower.take_verdict(response, cx),
@@ -145,7 +145,7 @@ impl SlotState {
         }
         // The sender keeps following a host that this one may be unable to reach, so it carries the requests.
         if is_rejected {
-            cx.host.reach.detours.0.set(cx.slot, from, cx.now.mono);
+            cx.host.detours.0.set(cx.slot, from, cx.now.mono);
         }
         self.back_off(cx);
     }
@@ -222,7 +222,7 @@ impl SlotState {
         clock: u64,
         cx: &mut Context<'_>,
     ) {
-        cx.host.reach.detours.0.end(cx.slot, from);
+        cx.host.detours.0.end(cx.slot, from);
         let holding = &copy.holding;
         // Even a late answer in this term spares the further claim that `may_have_voted` asks for.
         let is_lost = copy.rank.is_some_and(|it| it.state == RankState::Lost);
@@ -340,8 +340,7 @@ impl SlotState {
             .filter(|_| cx.protocol().logs_memberships())
             .map(|evidence| {
                 let mut hosts = cx.host.placement.hosts_after(cx.slot);
-                let keeper =
-                    hosts.find(|it| evidence.is_keeper(it) && !cx.host.reach.left.contains(it));
+                let keeper = hosts.find(|it| evidence.is_keeper(it) && !cx.host.left.contains(it));
                 keeper.unwrap_or(source).clone()
             });
         self.back_off(cx);

@@ -46,7 +46,8 @@ pub(super) async fn follow(
 ) -> Result<Response, Refusal> {
     let told = headers.get("last-event-id").and_then(|id| id.to_str().ok());
     let is_strict = node.current().config.allows_ranks();
-    // A browser gives up for good at an error. So a client that comes back gets a stream that ends, and tries again.
+    // This read decides the status, and the stream reads again once it gets notices. A browser gives up for good at
+    // an error. So a client that comes back gets a stream that ends, and tries again.
     if is_strict && told.is_none() {
         ask(&node, Request::get(key)).await?;
     }

@@ -297,7 +297,7 @@ fn run_filling_seeds() -> Outcome {
     (FILLING_SEEDS..FILLING_SEEDS + 40).try_for_each(|seed| run_caught(seed, false)?.verdict)
 }
 
-/// One seed in forty lets six tags grow on more than three hosts. These do.
+/// Few seeds let six tags grow on more than three hosts. These do.
 fn run_seeds_with_many_large_tags() -> Outcome {
     let mut seeds = [145, 204, 244, 249].into_iter();
     seeds.try_for_each(|it| run_caught(FILLING_SEEDS + it, false)?.verdict)

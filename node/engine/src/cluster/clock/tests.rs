@@ -67,8 +67,8 @@ impl Net {
             wall_ms: self.true_ms,
         }
         .shifted(host.ahead_ms);
-        for core in &mut host.shards {
-            core.handle_reading(now, host.mono + host.suspended);
+        for shard in &mut host.shards {
+            shard.handle_reading(now, host.mono + host.suspended);
         }
         host.shards[0].corrected(now)
     }
@@ -125,9 +125,9 @@ impl Net {
         for _ in 0..ms / STEP_MS {
             self.step();
             for host in &self.hosts {
-                for core in host.shards.iter().filter(|it| it.state() != Comparing) {
-                    let used_ms = host.ahead_ms + core.correction_ms();
-                    assert!(used_ms.abs_diff(error_ms) < 500, "{}: {core:?}", host.name);
+                for shard in host.shards.iter().filter(|it| it.state() != Comparing) {
+                    let used_ms = host.ahead_ms + shard.correction_ms();
+                    assert!(used_ms.abs_diff(error_ms) < 500, "{}: {shard:?}", host.name);
                 }
             }
         }
