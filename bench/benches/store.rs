@@ -143,7 +143,7 @@ fn reads(criterion: &mut Criterion) {
                         probes.extend(keys.iter().map(|key| store.prepare(key)));
                         probes.iter_mut().for_each(|probe| store.warm(probe));
                         for (key, &probe) in keys.iter().zip(&probes) {
-                            let read = store.get_prepared(probe, key, 1).unwrap();
+                            let read = store.get_probed(probe, key, 1).unwrap();
                             out.copy_from_slice(read.value);
                             black_box(&mut out);
                         }
@@ -164,7 +164,7 @@ fn index(criterion: &mut Criterion) {
     read(&mut group, "store, singly", |_| (), |()| (), single);
     let prepare = |key: &Key| store.prepare(key);
     let warm = |probe: &mut _| store.warm(probe);
-    let get = |probe, key: &Key| store.get_prepared(probe, key, 1).unwrap().value;
+    let get = |probe, key: &Key| store.get_probed(probe, key, 1).unwrap().value;
     read(&mut group, "store, two passes", prepare, warm, get);
     let mut table = TableStore::new();
     (0..RECORDS).for_each(|number| table.insert(number));

@@ -160,6 +160,8 @@ mod tests {
             [[subject]]
             name = "memory"
             kind = "ring"
+            group = "g"
+            unpinned = true
             [[load]]
             name = "get"
             [[load]]
@@ -177,6 +179,8 @@ mod tests {
             builds.collect::<Vec<_>>(),
             [false, false, true, false, true]
         );
+        let twin = &scenario.subject[4];
+        assert!(twin.unpinned && twin.group == scenario.subject[3].group);
         let of_put: Vec<_> = scenario.subjects_of(&scenario.load[1]).collect();
         assert_eq!(of_put.len(), 2);
         let goals: Vec<_> = scenario.goal.iter().map(|it| it.name.as_str()).collect();

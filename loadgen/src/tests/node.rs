@@ -5,12 +5,13 @@ use std::net::IpAddr;
 
 use driver::plan::owners::{Life, Owners};
 use proto::copy_rules::CopyRules;
-use proto::link::{Link, LinkConfig, LinkPems};
+use proto::link::{Link, LinkConfig};
 use proto::message::{
     Action, Answer, Failed, FailureCode, Hello, LookupAnswer, LookupMode, Message, RequestId, Role,
     Route, Stored, Value,
 };
 use proto::peer::{NodeName, Peer, RingParams};
+use proto::tls::LinkPems;
 use proto::version::Version;
 use proto::{codec, identity};
 use rcgen::{

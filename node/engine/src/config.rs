@@ -14,7 +14,7 @@ use storage::wal::settings::LogConfig;
 pub struct CoreConfig {
     /// This shard's number, from 0.
     pub shard: u8,
-    /// The number of shards of the node. Each shard has one shard.
+    /// The number of shards of the node.
     pub shards: u8,
     /// The parameters that all members of the ring share.
     pub params: RingParams,
@@ -26,7 +26,7 @@ pub struct CoreConfig {
     pub chord: ChordConfig,
     /// The settings of lookups.
     pub router: RouterConfig,
-    /// The settings of this shard's shard.
+    /// The settings of this shard's store and log.
     pub store: ShardConfig,
     /// The settings of the copies on other hosts.
     pub copies: ReplicaConfig,

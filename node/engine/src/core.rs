@@ -62,7 +62,7 @@ use super::gateway::Gateway;
 pub use super::gateway::OPERATIONS_MAX;
 use super::operators::inquiries::Inquiries;
 use super::operators::{AdminAnswer, AdminRequest, Operators};
-use super::owner::{Owner, OwnerConfig, ReadCounts};
+use super::owner::{Owner, OwnerConfig};
 use super::request::Ticket;
 use super::scan::pager::Pager;
 use super::scan::{ScanError, ScanRequest, Scans};
@@ -221,8 +221,8 @@ impl Core {
         }
     }
 
-    /// Begins to read the log, if there is one. `files` are the files in the folder of this shard's
-    /// shard. Call [`Core::start`] once [`Core::is_recovered`] is true.
+    /// Begins to read the log, if there is one. `files` are the files in this shard's folder.
+    /// Call [`Core::start`] once [`Core::is_recovered`] is true.
     pub fn recover(&mut self, files: &[FoundFile], encryption: Option<Encryption>, now: Now) {
         self.now = now;
         self.owner.recover(files, encryption);
@@ -523,8 +523,8 @@ impl Core {
             if self.replica().wants_round() {
                 self.send_round();
             }
-            if let Some(output) = self.poll_decided_effect() {
-                return Some(output);
+            if let Some(effect) = self.poll_decided_effect() {
+                return Some(effect);
             }
             if self.replica().wants_round() || self.owner.is_changed() {
                 continue;
@@ -551,18 +551,16 @@ impl Core {
             if self.outbox.is_empty() {
                 self.settle();
             }
-            if let Some(output) = self.outbox.first.pop_front() {
-                return Some(output);
+            if let Some(effect) = self.outbox.first.pop_front() {
+                return Some(effect);
             }
-            let output = self.outbox.pop()?;
-            if let Some(output) = self.route_effect(output) {
-                return Some(output);
+            let effect = self.outbox.pop()?;
+            if let Some(effect) = self.route_effect(effect) {
+                return Some(effect);
             }
         }
     }
-}
 
-impl Core {
     /// Refuses new requests of native clients; the shard's own servers refuse theirs themselves.
     /// Requests in progress go on.
     pub fn refuse_clients(&mut self) {
@@ -680,11 +678,6 @@ impl Core {
     #[must_use]
     pub fn serves(&self, key: &Key) -> bool {
         self.owner.serves(|| key.slot())
-    }
-
-    /// The counts of leased and confirmed reads since this shard started.
-    pub fn read_counts(&self) -> ReadCounts {
-        self.owner.read_counts
     }
 
     /// The shard: its records, memory and counters.

@@ -26,6 +26,12 @@ pub struct Counters {
     pub hits: u64,
     /// Reads that waited for a write of their key.
     pub waited_reads: u64,
+    /// Reads that a lease has covered when they arrived.
+    pub leased_reads: u64,
+    /// Reads, and writes without effect, that waited for a round.
+    pub confirmed_reads: u64,
+    /// Reads that another shard has served in a visit. They may count as leased too.
+    pub visited_reads: u64,
     /// Puts.
     pub puts: u64,
     /// Deletes of a key that was there.
@@ -172,6 +178,9 @@ impl Counters {
             gets: self.gets + other.gets,
             hits: self.hits + other.hits,
             waited_reads: self.waited_reads + other.waited_reads,
+            leased_reads: self.leased_reads + other.leased_reads,
+            confirmed_reads: self.confirmed_reads + other.confirmed_reads,
+            visited_reads: self.visited_reads + other.visited_reads,
             puts: self.puts + other.puts,
             deletes: self.deletes + other.deletes,
             evicted: self.evicted + other.evicted,

@@ -488,9 +488,7 @@ impl Gateway {
         let clients = self.operations.select(is_client).len();
         (clients + self.request_batches.members, self.len())
     }
-}
 
-impl Gateway {
     /// Adds an operation, unless there are too many or their values take too much memory.
     fn admit(&mut self, operation: Operation, cx: &mut Context<'_>) -> Option<u16> {
         let terms = operation.terms;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::message::LATENCY_BOUNDS_US as BOUNDS_US;
+use proto::message::LATENCY_BOUNDS_US;
 
 /// The latencies that a shard measures.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -28,9 +28,9 @@ impl Latencies {
 /// How often latencies of each length were measured.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Histogram {
-    /// `counts[i]` is the number of latencies up to `BOUNDS_US[i]` and above the bound before it.
+    /// `counts[i]` is the number of latencies up to `LATENCY_BOUNDS_US[i]` and above the bound before it.
     /// The last place counts all longer ones.
-    counts: [u64; BOUNDS_US.len() + 1],
+    counts: [u64; LATENCY_BOUNDS_US.len() + 1],
     sum_us: u64,
 }
 
@@ -47,7 +47,7 @@ impl Histogram {
             .as_secs()
             .saturating_mul(1_000_000)
             .saturating_add(latency.subsec_micros().into());
-        let place = BOUNDS_US.partition_point(|bound| *bound < latency_us);
+        let place = LATENCY_BOUNDS_US.partition_point(|bound| *bound < latency_us);
         self.counts[place] += 1;
         self.sum_us = self.sum_us.saturating_add(latency_us);
     }
@@ -71,13 +71,15 @@ impl Histogram {
 
     /// The count of each place.
     #[must_use]
-    pub const fn counts(&self) -> [u64; BOUNDS_US.len() + 1] {
+    pub const fn counts(&self) -> [u64; LATENCY_BOUNDS_US.len() + 1] {
         self.counts
     }
 
     /// The upper bound and the count of each place. The last place has no bound.
     pub fn places(&self) -> impl Iterator<Item = (Option<Duration>, u64)> {
-        let bounds = BOUNDS_US.iter().map(|us| Some(Duration::from_micros(*us)));
+        let bounds = LATENCY_BOUNDS_US
+            .iter()
+            .map(|us| Some(Duration::from_micros(*us)));
         bounds.chain([None]).zip(self.counts)
     }
 

@@ -1,5 +1,5 @@
 //! Collects the effects of a turn. All frames for one link, and all mail for one shard, become one
-//! output, so that a turn encrypts and sends only once for each connection.
+//! effect, so that a turn encrypts and sends only once for each connection.
 
 pub mod effect;
 pub mod mail;
@@ -179,8 +179,8 @@ impl Outbox {
         self.parcel(to).mail.push(mail);
     }
 
-    pub(crate) fn push(&mut self, output: Effect) {
-        self.others.push_back(output);
+    pub(crate) fn push(&mut self, effect: Effect) {
+        self.others.push_back(effect);
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -197,7 +197,7 @@ impl Outbox {
         self.slot_messages > 1
     }
 
-    /// Takes out the next output, apart from those in `first`.
+    /// Takes out the next effect, apart from those in `first`.
     pub(crate) fn pop(&mut self) -> Option<Effect> {
         if let Some((to, frames)) = self.sends.pop_front() {
             return Some(Effect::Send { to, frames });

@@ -1,11 +1,10 @@
 //! The owner's side of a request: decides whether this node serves a key, gives each write its
 //! version, and holds answers back until enough disks have the write.
 //!
-//! Each shard has one owner, which holds the shard's shard and looks after its copies on other hosts.
+//! Each shard has one owner, which holds its records and looks after their copies on other hosts.
 //! After any call that takes `&mut self`, except the fast reads, which only count, call
-//! [`Owner::poll_message`] and [`Owner::poll_answer`] until they return `None`. At the end of a
-//! turn, also call [`Owner::poll_job`] and [`Owner::poll_timeout`]. The messages of a ring with ranks
-//! leave only through [`crate::core::Core`].
+//! `poll_copy_output` and [`Owner::poll_answer`] until they return `None`. At the end of a
+//! turn, also call [`Owner::poll_job`] and [`Owner::poll_timeout`].
 
 mod absences;
 pub(crate) mod admission;
@@ -43,7 +42,6 @@ use proto::peer::NodeName;
 use proto::slot::{Slot, SlotSet};
 use proto::time::{Now, earliest};
 use proto::version::VersionClock;
-pub use redis_commands::outcome::whole_number;
 use replication::{Replica, SharedView};
 use storage::ShortValue;
 use storage::pool::Lender;
@@ -68,7 +66,6 @@ use self::eviction::Evictor;
 use self::forming::Forming;
 use self::memberships::Memberships;
 use self::queries::Queries;
-pub use self::reads::ReadCounts;
 use self::replies::Replies;
 use self::room::Room;
 use self::settling::Settling;
@@ -125,7 +122,6 @@ pub struct Owner {
     /// The memory for the probes of a frame of copies.
     probes: Vec<Probe>,
     replies: Replies,
-    pub(crate) read_counts: ReadCounts,
     /// Whether requests that can only read need no confirmation (`reads = local`).
     pub(crate) reads_locally: bool,
     /// Requests whose wait has failed, each with whether it is a write.
@@ -241,7 +237,6 @@ impl Owner {
             is_alone: false,
             probes: Vec::new(),
             replies: Replies::default(),
-            read_counts: ReadCounts::default(),
             reads_locally: false,
             failed: VecDeque::new(),
             displaced: VecDeque::new(),
@@ -272,7 +267,7 @@ impl Owner {
     }
 
     /// Begins to read the log, if the configuration asks for one. `files` are the files in the
-    /// folder of this shard's shard.
+    /// shard's folder.
     pub fn recover(&mut self, files: &[FoundFile], encryption: Option<Encryption>) {
         if let Some(log) = self.config.log {
             if files.is_empty() {
@@ -393,12 +388,6 @@ impl Owner {
     /// The first pass over the keys that a turn reads or writes: finds out where each key is, and
     /// prefetches the memory where the search for it begins, so that the cache misses of the turn
     /// overlap. [`Owner::warm`] is the second pass.
-    #[inline(always)]
-    #[must_use]
-    pub fn prepare(&self, key: &Key) -> Prepared {
-        self.locate(key).prepared
-    }
-
     #[inline(always)]
     pub(super) fn locate(&self, key: &Key) -> Located {
         self.locate_in(
@@ -599,9 +588,7 @@ impl Owner {
         let clients = self.replies.terms().filter(|it| it.asker.is_client());
         (clients.count(), self.replies.len)
     }
-}
 
-impl Owner {
     #[inline(always)]
     fn refusal(&self, request: &Request<&[u8]>, now: Now) -> Option<Failed> {
         // A write cannot be refused any more once it is appended, so its answer must have room to wait.

@@ -75,10 +75,10 @@ pub const AHEAD_MAX: usize = 32;
 /// The part of the system that has a request after `Core::handle_request`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Taker {
-    /// This shard's shard, which keeps the order of the requests on a slot.
+    /// This shard's owner, which keeps the order of the requests on a slot.
     Shard,
-    /// The shard of another shard of this node. It receives the requests on a slot in their order.
-    Core,
+    /// Another shard of this node. It receives the requests on a slot in their order.
+    OtherShard,
     /// Another node, or no part at all, because the request was refused.
     Elsewhere,
     /// No part: the answer was known at once, see `Core::handle_or_answer`.

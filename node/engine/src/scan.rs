@@ -20,7 +20,6 @@ use proto::message::{LookupMode, RequestId, RequestIds};
 use proto::peer::NodeName;
 use proto::slot::{Slot, SlotSet};
 use proto::time::Now;
-pub use redis_commands::glob;
 use thiserror::Error;
 
 use crate::request::Ticket;

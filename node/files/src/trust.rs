@@ -13,9 +13,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use proto::identity::{self, IdentityError};
-use proto::link::{LinkConfig, LinkPems};
+use proto::link::LinkConfig;
 use proto::message::{Hello, Role};
 use proto::server_tls::ServerTls;
+use proto::tls::LinkPems;
 use proto::tls::Revoked;
 use thiserror::Error;
 

@@ -20,7 +20,7 @@ pub fn text(path: &Path) -> io::Result<String> {
     let text = decode(&bytes(path)?);
     if text.contains('\0') {
         let why = "it has NUL bytes, so it is binary, or UTF-16 without a byte order mark: save it \
-                   as text in UTF-8";
+                   as text in UTF-8, and a key or certificate as PEM";
         return Err(io::Error::new(ErrorKind::InvalidData, why));
     }
     Ok(text)

@@ -17,7 +17,6 @@ use std::collections::BTreeMap;
 use self::execution::Execution;
 use self::stack::{MEMORY_BYTES_MAX, Stack, Value, Vm};
 use super::args::Args;
-pub use super::budget::Stopwatch;
 use super::call::{Done, Mode};
 use super::view::View;
 

@@ -19,7 +19,7 @@ use smallvec::SmallVec;
 use super::bulks::{self, Bulks};
 pub use super::call::Mode;
 use super::reply;
-pub use super::view::CROSS_SLOT;
+use super::view::CROSS_SLOT;
 
 /// A program, as a gateway builds it.
 #[derive(Clone, Debug, Default)]

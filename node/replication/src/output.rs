@@ -26,7 +26,7 @@ pub enum Output {
     },
     /// Answer a request, for `handle_response`.
     Response { to: ReplyTo, response: Response },
-    /// Send writes to a shard of a host that has streams, for `handle_stream`.
+    /// Send writes to a shard of another host, for `handle_stream`.
     Append {
         to: NodeName,
         shard: u8,

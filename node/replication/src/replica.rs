@@ -679,9 +679,7 @@ impl Replica {
             }
         }
     }
-}
 
-impl Replica {
     /// Like `advance_all`, after news that may let this host claim slots. Without other hosts, one step makes
     /// a slot ready, so a single node serves as soon as it has its view.
     fn claim_all(&mut self, copies: &mut dyn Copies, now: Now) {

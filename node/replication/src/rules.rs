@@ -41,8 +41,6 @@ macro_rules! decisions {
 }
 
 decisions! {
-
-
     // Whether a slot is known. The module `known` has the verdict.
 
     /// Each host logs the terms and memberships of its slots, shows them in answers and offers, and refuses lower

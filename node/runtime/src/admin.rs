@@ -349,7 +349,7 @@ fn lookup_report(key: &Key, target: &Id, mode: LookupMode, answer: &LookupAnswer
     LookupReport {
         key: key.to_string(),
         target: target.to_string(),
-        mode: mode_name(mode),
+        mode: mode.name(),
         owner: MemberName::from(&answer.owner),
         predecessor: answer.predecessor.as_ref().map(MemberName::from),
         rpcs: answer.route.rpcs,
@@ -386,15 +386,6 @@ fn parse_mode(mode: Option<&str>, is_traced: bool) -> Result<LookupMode, Refusal
         Some("traced") => Ok(LookupMode::Traced),
         Some("iterative") => Ok(LookupMode::Iterative),
         Some(_) => Err(bad("mode is cached, recursive, traced or iterative")),
-    }
-}
-
-const fn mode_name(mode: LookupMode) -> &'static str {
-    match mode {
-        LookupMode::Cached => "cached",
-        LookupMode::Recursive => "recursive",
-        LookupMode::Traced => "traced",
-        LookupMode::Iterative => "iterative",
     }
 }
 

@@ -121,7 +121,7 @@ pub(crate) struct Shell {
 /// the shell as well.
 pub(crate) trait Transport {
     /// Sends an answer or a message, or closes a link.
-    fn carry_out(&self, output: Effect);
+    fn carry_out(&self, effect: Effect);
     /// Peers that a send found unreachable since the last call.
     fn take_unreachable(&self) -> Vec<NodeName>;
     /// The peers whose links lag behind; `None` if there were none at the last call either.
@@ -565,21 +565,21 @@ impl Shell {
 
     fn carry_out_all(self: &Rc<Self>, poll: fn(&mut Core) -> Option<Effect>) {
         loop {
-            let output = poll(&mut self.core.borrow_mut());
-            match output {
-                Some(output) => self.carry_out(output),
+            let effect = poll(&mut self.core.borrow_mut());
+            match effect {
+                Some(effect) => self.carry_out(effect),
                 None => break,
             }
         }
         self.take_correction(&self.core.borrow());
     }
 
-    fn carry_out(self: &Rc<Self>, output: Effect) {
-        match (output, self.connections()) {
+    fn carry_out(self: &Rc<Self>, effect: Effect) {
+        match (effect, self.connections()) {
             (Effect::Mail { to, parcel }, _) => self.post(to, parcel),
             (Effect::Disk(job), _) => self.begin_job(job),
             (Effect::Level(level), _) => self.store_level(level),
-            (output, Some(connections)) => connections.carry_out(output),
+            (effect, Some(connections)) => connections.carry_out(effect),
             (_, None) => {}
         }
     }

@@ -1,6 +1,6 @@
 //! The records that one shard holds, with its log.
 //!
-//! [`Shard::apply`] is the only way in for a record, and [`Shard::read`] the only way to read one.
+//! Records come in through [`Shard::apply`] and its variants, and are read with [`Shard::read`].
 //! With a log, the shard appends a record first, and stores it once the log has committed its
 //! batch. With `fsync = always` a batch is committed when it is on the disk. With a weaker policy
 //! it is committed when it is written, which survives the end of the process but not a power cut.
@@ -246,7 +246,7 @@ impl Shard {
     #[inline]
     #[must_use]
     pub fn read(&self, probe: Probe, key: &Key, now: Now) -> Option<RecordRef<'_>> {
-        self.store.get_prepared(probe, key, now.wall_ms)
+        self.store.get_probed(probe, key, now.wall_ms)
     }
 
     /// The shard as it will be after its writes in flight.

@@ -50,8 +50,7 @@ use self::loan::Loan;
 pub(crate) use self::origin::{Origin, Segments};
 use self::pins::Pins;
 pub use self::policy::Eviction;
-pub use self::prefetch::prefetch;
-pub use self::prefetch::{prefetch_start, prefetch_whole};
+pub use self::prefetch::{prefetch, prefetch_start, prefetch_whole};
 pub(crate) use self::promise::{Before, Promise};
 use self::record::{Record, RecordRef, is_forgotten, later};
 use self::replay::Replay;
@@ -294,12 +293,12 @@ impl Store {
     #[inline]
     #[must_use]
     pub fn get(&self, key: &Key, wall_ms: u64) -> Option<RecordRef<'_>> {
-        self.get_prepared(self.probe(key), key, wall_ms)
+        self.get_probed(self.probe(key), key, wall_ms)
     }
 
     /// Hashes a key and prefetches its entry in the index. With eight or more keys it pays to
     /// prepare all of them first, then call [`Store::warm`] for all, and then
-    /// [`Store::get_prepared`]: their cache misses overlap instead of following each other. The two
+    /// [`Store::get_probed`]: their cache misses overlap instead of following each other. The two
     /// passes cost 4 ns a key in a store that fits into the cache, and halve the time of a read in
     /// a larger one.
     #[inline(always)]
@@ -368,7 +367,7 @@ impl Store {
     /// Like [`Store::get`], for a key that was hashed already.
     #[inline(always)]
     #[must_use]
-    pub fn get_prepared(&self, probe: Probe, key: &Key, wall_ms: u64) -> Option<RecordRef<'_>> {
+    pub fn get_probed(&self, probe: Probe, key: &Key, wall_ms: u64) -> Option<RecordRef<'_>> {
         let handle = self.place(probe, key).handle?;
         let found = self.slab.slot(handle).shown(wall_ms);
         found.filter(|it| !self.flushes.is_hidden(key, it.version.stamp))
@@ -376,11 +375,11 @@ impl Store {
 
     /// Stores `record`, a value or a tombstone, unless the key has the same version or a newer one.
     pub fn put(&mut self, record: &Record<'_>, now: Now) -> Result<PutOutcome, PutError> {
-        self.put_prepared(self.probe(&record.key), record, Origin::default(), now)
+        self.put_probed(self.probe(&record.key), record, Origin::default(), now)
     }
 
     /// Like [`Store::put`], for a key that was hashed already.
-    pub(crate) fn put_prepared(
+    pub(crate) fn put_probed(
         &mut self,
         probe: Probe,
         record: &Record<'_>,

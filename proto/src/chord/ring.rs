@@ -103,13 +103,9 @@ impl Ring {
         }
     }
 
-    /// Sets how many bootstrappers, this host included, must have met before it starts a ring; 1 by
-    /// default. `None` is for a host that has been in a ring, and needs no meeting.
-    pub const fn expect_bootstrappers(&mut self, count: Option<usize>) {
-        self.founding.rule = match count {
-            Some(count) => Some(FoundingRule::Votes(count)),
-            None => None,
-        };
+    /// Declares that this host has been in a ring, so that it needs no meeting of bootstrappers.
+    pub const fn skip_founding(&mut self) {
+        self.founding.rule = None;
     }
 
     /// Sets when this host founds a ring. Returns false, and changes nothing, if it has been in one.

@@ -209,7 +209,7 @@ impl LinkError {
             Self::Frame(FrameError::Version { ours, theirs }) => {
                 format!(
                     "protocol version mismatch: you speak {theirs}, this node speaks {ours}; \
-                     update the older program"
+                     update the older program, a node by way of 0.4.0"
                 )
             }
             Self::Frame(error) => format!("you sent an invalid frame: {error}"),

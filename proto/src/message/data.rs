@@ -479,6 +479,17 @@ pub enum LookupMode {
 }
 
 impl LookupMode {
+    /// The word for this mode in routes and tables.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Cached => "cached",
+            Self::Recursive => "recursive",
+            Self::Traced => "traced",
+            Self::Iterative => "iterative",
+        }
+    }
+
     /// Whether the answer has the path of the lookup.
     pub(crate) const fn is_traced(self) -> bool {
         matches!(self, Self::Traced | Self::Iterative)

@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::deadline::{self, secs};
 use crate::http;
 
-pub use crate::handle::Node;
+use crate::handle::Node;
 
 /// All nodes of a ring, dead ones included.
 #[derive(Clone, Default, Debug)]

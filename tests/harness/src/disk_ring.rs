@@ -10,6 +10,7 @@ use crate::hosts::Hosts;
 use crate::mounts::{self, Disk, Mount};
 use crate::resp::{Client, Reply};
 use crate::serve;
+use crate::writer::OverOnDrop;
 
 /// The fields are in the order in which they have to end.
 pub struct DiskRing {
@@ -64,7 +65,7 @@ impl DiskRing {
                 let client = Client::dial(self.hosts.resp(number % self.hosts.plans.len()));
                 scope.spawn(move || count(client, number, is_over))
             };
-            let end = End(is_over);
+            let end = OverOnDrop(is_over);
             let clients = Vec::from_iter((0..self.hosts.plans.len() * CLIENTS_PER_HOST).map(start));
             event();
             drop(end);
@@ -76,15 +77,6 @@ impl DiskRing {
             }
             all
         })
-    }
-}
-
-/// Ends the clients, also after a panic.
-struct End<'a>(&'a AtomicBool);
-
-impl Drop for End<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
     }
 }
 

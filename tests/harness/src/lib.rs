@@ -25,7 +25,7 @@ pub mod disk_ring;
 pub mod durable;
 pub mod endpoint;
 pub mod fuse;
-mod handle;
+pub mod handle;
 pub mod hosts;
 pub mod http;
 pub mod machine;

@@ -59,9 +59,7 @@ impl Client {
         }
         Ok(outcome)
     }
-}
 
-impl Client {
     /// Like `new`, for a node that may demand TLS.
     #[must_use]
     pub const fn at(endpoint: Endpoint, patience: Duration) -> Self {

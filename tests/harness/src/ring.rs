@@ -13,9 +13,10 @@ use std::time::Duration;
 use proto::peer::NodeName;
 use rustix::process::Signal;
 
-use crate::circle::{self, Circle, Node};
+use crate::circle::{self, Circle};
 use crate::deadline::{self, secs};
 use crate::dht::Client;
+use crate::handle::Node;
 use crate::native::{Native, Own};
 use crate::process::{self, Finished, Process};
 use crate::test_slots::Permit;

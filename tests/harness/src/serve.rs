@@ -11,9 +11,9 @@ use proto::peer::NodeName;
 use rustix::process::Signal;
 
 use crate::certs::{Authority, Pems, Subject};
-use crate::circle::Node;
 use crate::deadline::{self, secs};
 use crate::dht::Client;
+use crate::handle::Node;
 use crate::process::{Finished, Process};
 use crate::{binaries, http, ports, workdir};
 

@@ -299,9 +299,7 @@ impl SimDisk {
             .filter(|flight| flight.effect.is_some())
             .count()
     }
-}
 
-impl SimDisk {
     /// The change that a successful job makes. Reads and syncs make none.
     fn effect_of(&mut self, op: &DiskOp, file: Option<FileId>) -> Option<Effect> {
         Some(match op {

@@ -251,9 +251,7 @@ impl SimShard {
         self.now.wall_ms = wall_ms;
         self.latest_ms = self.latest_ms.max(wall_ms);
     }
-}
 
-impl SimShard {
     fn put(&mut self, key: u16, bytes: usize, ttl_s: u32) {
         let key = key_of(key);
         let expiry_ms = self.now.wall_ms + u64::from(ttl_s) * 1000;

@@ -9,13 +9,14 @@ use std::time::Duration;
 use proto::codec;
 use proto::features;
 use proto::frame::Frame;
-use proto::link::{Link, LinkConfig, LinkPems};
+use proto::link::{Link, LinkConfig};
 use proto::message::{
     self, Action, Change, Condition, Edit, Expiry, Failed, FailureCode, Lookup, LookupMode,
     Message, RequestId,
 };
 use proto::peer::{Peer, RingParams};
 use proto::slot::Slot;
+use proto::tls::LinkPems;
 use reporting::RingMode;
 
 use crate::plan::{Plan, Target};

@@ -97,17 +97,14 @@ impl Serve {
         if self.check {
             let file = file.as_deref();
             let config = load_here(file, environment, &flags, installed_folder(file))?;
-            refuse_misplaced(file, &config)?;
             return check(&config);
         }
         let is_dev = self.parent_pid.is_some();
-        let named = file.clone();
         let read = move || {
             let config = load_here(file.as_deref(), environment.clone(), &flags, None)?;
             Ok(Config { is_dev, ..config })
         };
         let config = read()?;
-        refuse_misplaced(named.as_deref(), &config)?;
         refuse_volatile(&config)?;
         // The identity of an open ring lies in the data folder, which may be that of another node.
         if let Some(dir) = config
@@ -142,27 +139,6 @@ fn check(config: &Config) -> Result<Exit, Failure> {
         return Err(unusable(dir, &error.into()));
     }
     Ok(Exit::Ok)
-}
-
-/// Refuses a file of the identity that is in the working folder, but not beside the configuration
-/// `file`. A node of an open ring would make a new identity in its place.
-fn refuse_misplaced(file: Option<&Path>, config: &Config) -> Result<(), Failure> {
-    let folder = file.and_then(Path::parent).unwrap_or(Path::new(""));
-    for (key, path) in [("hostkey", &config.hostkey), ("hostcert", &config.hostcert)] {
-        if let Ok(name) = path.strip_prefix(folder)
-            && name.is_file()
-            && !path.exists()
-        {
-            return Err(Failure::usage(format!(
-                "{}: {key}: {} does not exist, because paths start at the configuration's folder: \
-                 to use {} of the working folder, write its absolute path",
-                config.place_of(key),
-                path.display(),
-                name.display()
-            )));
-        }
-    }
-    Ok(())
 }
 
 fn refuse_volatile(config: &Config) -> Result<(), Failure> {

@@ -77,7 +77,7 @@ pub fn verify(
                 {
                     stamp = it.version.stamp.max(stamp);
                 }
-                _ => restore(&mut store, &mut stamp, segment, &[*entry], now)
+                _ => restore(&mut store, &mut stamp, segment, &[*entry], false, now)
                     .map_err(|error| error.to_string())?,
             }
         }

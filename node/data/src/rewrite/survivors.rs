@@ -81,6 +81,7 @@ impl Survivors {
                         &mut self.stamp,
                         SegmentNumber(0),
                         &[*entry],
+                        false,
                         self.now,
                     )
                 };

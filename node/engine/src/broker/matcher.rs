@@ -6,7 +6,7 @@ use proto::message::{Failed, FailureCode};
 use redis_commands::outcome::invalid;
 
 use crate::request::failure;
-use crate::scan::glob;
+use redis_commands::glob;
 
 #[derive(Debug, Default)]
 pub(super) struct Matcher {

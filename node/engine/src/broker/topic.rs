@@ -7,7 +7,7 @@ use std::ops::Bound;
 use proto::key::Key;
 use proto::limits::{NAME_BYTES_MAX, PATTERN_BYTES_MAX};
 
-use crate::scan::glob;
+use redis_commands::glob;
 
 /// A sign for the kind of topic, then its name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -496,9 +496,7 @@ impl Peers {
         self.verdicts += u64::from(is_verdict);
         Some(output)
     }
-}
 
-impl Peers {
     fn entry(&mut self, host: &NodeName, now: Duration) -> &mut Peer {
         if self.table.len() >= PEERS_MAX && !self.table.contains_key(host) {
             let idle = self.table.iter().filter(|(_, it)| !it.is_watched());

@@ -21,7 +21,7 @@ use proto::limits::PEERS_IN_MESSAGE_MAX;
 use proto::message::Message;
 use proto::message::report::{Report, Vitals};
 use proto::peer::NodeName;
-pub use proto::roster::Remembered;
+use proto::roster::Remembered;
 use proto::time::Now;
 
 use self::membership::is_in_ring;
@@ -150,7 +150,8 @@ impl Roster {
             .or_else(|| explain(|_| true))
     }
 
-    /// The report of this node, as all versions read it.
+    /// The report that this node sends unasked. Only an answer may tell of a hung disk, because hosts
+    /// do not take `HANG_REPORT` as a request.
     #[must_use]
     pub fn report(&self) -> Report {
         self.describe(false)
@@ -163,12 +164,14 @@ impl Roster {
     }
 
     fn describe(&self, tells_hang: bool) -> Report {
-        let mut report = Report::default();
-        report.vitals = self.vitals;
-        report.vitals.is_disk_hung &= tells_hang;
-        report.down = self.down().map(|(host, _)| host.clone()).collect();
-        report.gone.clone_from(&self.remembered.gone);
-        report
+        let mut vitals = self.vitals;
+        vitals.is_disk_hung &= tells_hang;
+        Report {
+            vitals,
+            down: self.down().map(|(host, _)| host.clone()).collect(),
+            gone: self.remembered.gone.clone(),
+            ..Report::default()
+        }
     }
 
     /// Exchanges reports with a host. Returns false if it has no link.

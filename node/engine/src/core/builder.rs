@@ -5,14 +5,13 @@ use std::time::Duration;
 use proto::chord::{FoundingRule, Seconding};
 use proto::doubt::DoubtRules;
 use proto::kademlia::KademliaConfig;
-use proto::message::level::FormatLevel;
-use redis_commands::lua::Stopwatch;
+use proto::message::level::{Format, FormatLevel};
+use redis_commands::budget::Stopwatch;
 use storage::store::Eviction;
 
 use super::{Core, CoreConfig};
 use crate::owner::room::SHORT_ANSWER_BYTES;
 use crate::request::{StringReaders, Ticket};
-use proto::message::level::Format;
 
 /// The settings of a shard. Name those that differ from [`Builder::new`], and call [`Builder::build`].
 pub struct Builder {
@@ -146,7 +145,7 @@ impl Builder {
                 Some(rule) if stored.names == FormatLevel::Joining => {
                     ring.set_founding_rule(rule);
                 }
-                Some(_) => ring.expect_bootstrappers(None),
+                Some(_) => ring.skip_founding(),
                 None => {}
             }
             if let Some(hosts) = self.hosts_wanted {

@@ -46,32 +46,25 @@ impl Core {
         )
     }
 
-    /// The levels of this node and its peers for format 3.
+    /// The levels of this node and its peers for a format, if the settings of the ring allow it.
     #[must_use]
-    pub const fn levels(&self) -> &FormatLevels {
-        &self.formats.names
+    pub fn levels(&self, format: Format) -> Option<&FormatLevels> {
+        self.formats.levels(format)
     }
 
-    /// Their levels for format 4, if the settings of the ring allow ranks.
+    /// The level of this node for a format, if the settings of the ring allow it.
     #[must_use]
-    pub fn rank_levels(&self) -> Option<&FormatLevels> {
-        self.formats.levels(Format::Ranks)
+    pub fn level(&self, format: Format) -> Option<FormatLevel> {
+        self.levels(format).map(FormatLevels::own)
     }
 
-    /// The level of this node for format 4, if the settings of the ring allow ranks.
+    /// The level of this node for format 3, which every ring allows.
     #[must_use]
-    pub fn rank_level(&self) -> Option<FormatLevel> {
-        self.rank_levels().map(FormatLevels::own)
+    pub const fn name_level(&self) -> FormatLevel {
+        self.formats.names.own()
     }
 
-    /// The levels of this node and its peers for format 5, unless the ring is open.
-    #[must_use]
-    pub fn delta_levels(&self) -> Option<&FormatLevels> {
-        self.formats.levels(Format::Deltas)
-    }
-
-    /// Asks all peers for their levels, which then appear in [`Core::levels`] and
-    /// [`Core::rank_levels`].
+    /// Asks all peers for their levels, which then appear in [`Core::levels`].
     pub fn ask_levels(&mut self) {
         self.tell_levels(FormatLevels::ask_all);
     }
@@ -95,7 +88,7 @@ impl Core {
 
     /// This node is alone in a ring. That is a founding only if it has known no other ring.
     pub(super) fn found_formats(&mut self) {
-        if self.levels().own() <= FormatLevel::Founding {
+        if self.name_level() <= FormatLevel::Founding {
             self.tell_levels(|levels| levels.raise(FormatLevel::Founding));
         }
     }
@@ -103,7 +96,7 @@ impl Core {
     /// Answers a peer that has told its level. The shard of the link has taken over that of format 3 already.
     pub(super) fn answer_level(&mut self, reply: ReplyTo, told: &LevelReport) {
         let answer = match told.format {
-            Format::Names => Some(self.levels().report()),
+            Format::Names => Some(self.formats.names.report()),
             format => {
                 self.steer_formats(|it| it.tell(format, |it| it.handle_level(told.level)));
                 self.own_level(format)
@@ -151,7 +144,7 @@ impl Core {
                     self.mail_others(|| Mail::Level(format, level));
                 }
                 LevelOutput::Ask(host) => {
-                    self.outbox.send_frame(host, self.level_frames(&[format]))
+                    self.outbox.send_frame(host, self.level_frames(&[format]));
                 }
             }
         }

@@ -69,7 +69,7 @@ impl Core {
         // The answer to a request of a peer's request batch does not come back as an answer.
         self.handed_over.1 += usize::from(!terms.asker.is_batched());
         self.outbox.parcel(shard).add_request(terms, request);
-        Taker::Core
+        Taker::OtherShard
     }
 
     pub(super) fn take_mail(&mut self, mail: Mail, values: &Values) {

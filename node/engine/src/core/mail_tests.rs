@@ -277,7 +277,7 @@ fn the_taker_of_a_request_is_named() {
                 let request = put(keys_of(place, 2, 1)[0]);
                 core.handle_request(Ticket(1), request, now)
             });
-            assert_eq!(takers, [Taker::Shard, Taker::Core]);
+            assert_eq!(takers, [Taker::Shard, Taker::OtherShard]);
             while core.poll_effect().is_some() {}
         });
         let mut joiner = Core::new(config(1, 0, 1, &[name(0)]));

@@ -16,10 +16,10 @@ use crate::cluster::peers::{Path, PeersOutput, Via};
 use crate::ids::{self, Origin, TAG_CARRIED, TAG_COPIES, TAG_PEERS};
 
 impl Core {
-    /// Puts an output on its path. Returns it unless it has gone into a tunnel or was dropped.
+    /// Puts an effect on its path. Returns it unless it has gone into a tunnel or was dropped.
     #[inline]
-    pub(super) fn route_effect(&mut self, output: Effect) -> Option<Effect> {
-        match output {
+    pub(super) fn route_effect(&mut self, effect: Effect) -> Option<Effect> {
+        match effect {
             Effect::Send { to, frames } => self.route_frames(to, frames),
             Effect::Reply { link, frames } => self.route_reply(link, frames),
             Effect::Close { link, .. } => match Origin::of(link) {
@@ -27,9 +27,9 @@ impl Core {
                     self.close_tunnel(self.tunnels.end_of(number));
                     None
                 }
-                Origin::Link(_) | Origin::Gateway => Some(output),
+                Origin::Link(_) | Origin::Gateway => Some(effect),
             },
-            output => Some(output),
+            effect => Some(effect),
         }
     }
 
@@ -227,8 +227,8 @@ impl Core {
                 self.outbox.first.push_back(Effect::Send { to, frames });
             }
             PeersOutput::Unstick(peer, silence) => {
-                let output = Effect::EndIfStuck { peer, silence };
-                self.outbox.first.push_back(output);
+                let effect = Effect::EndIfStuck { peer, silence };
+                self.outbox.first.push_back(effect);
             }
             PeersOutput::Lost { host, was_up } => {
                 self.steer_gateway(|it, cx| it.handle_lost(&host, was_up, cx));

@@ -103,12 +103,12 @@ impl Ring {
 
     /// Sends commands in one turn of [`VISITOR`]. Returns how many were served in a visit, and all replies.
     fn visit(&mut self, commands: &[&str]) -> (u64, Vec<String>) {
-        let before = self.owner().read_counts().visited;
+        let before = self.owner().counters().visited_reads;
         let programs = Vec::from_iter(commands.iter().map(|it| self.program(false, &[it])));
         let requests = Vec::from_iter(programs.iter().map(Request::borrowed));
         let tickets = self.net.begin_all(VISITOR, &requests).into_iter();
         let replies = Vec::from_iter(tickets.map(|it| last_reply(&self.net.wait(it, 10))));
-        (self.owner().read_counts().visited - before, replies)
+        (self.owner().counters().visited_reads - before, replies)
     }
 
     fn owner(&self) -> &Core {
@@ -237,8 +237,8 @@ fn a_query_is_counted_once_and_leaves_the_timers_of_a_visited_shard() {
     let mut ring = Ring::new(Reads::Leased);
     ring.write(&format!("SET @long {}", "x".repeat(20_000)));
     let counts = |ring: &Ring| {
-        let (counters, reads) = (ring.owner().counters(), ring.owner().read_counts());
-        [counters.gets, counters.hits, reads.leased]
+        let counters = ring.owner().counters();
+        [counters.gets, counters.hits, counters.leased_reads]
     };
     let mget = "MGET @string @absent @absent";
     let (before, timeout) = (counts(&ring), ring.owner().poll_timeout());

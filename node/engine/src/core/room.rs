@@ -42,9 +42,7 @@ impl Core {
             shard => self.outbox.mail(shard, Mail::Grant(demand, is_wanted)),
         }
     }
-}
 
-impl Core {
     /// Ends the grant of a request, if it has one, before the request joins a sequence again. It may queue behind
     /// one that still needs a grant, and the shell gives a client one grant at a time.
     pub(super) fn withdraw_grant(&mut self, terms: &Terms) {

@@ -57,15 +57,13 @@ impl Core {
             _ => self.outbox.mail(0, Mail::Seconded),
         }
     }
-}
 
-impl Core {
     /// Call this before the founding, whose level is then stored together with the wait.
     pub(super) fn begin_seconding_if_voted(&mut self) {
         let was_voted = self.ring.as_ref().is_some_and(|it| it.was_voted());
         if was_voted
             && self.formats.doubt_rules.needs_majority
-            && self.levels().own() == FormatLevel::Joining
+            && self.name_level() == FormatLevel::Joining
             && !planted::takes(Shortcut::FounderServesAlone)
         {
             self.mail_others(|| Mail::Voted);
@@ -94,7 +92,7 @@ impl Core {
         self.seconding.shards_done += 1;
         if self.seconding.shards_done == self.config.shards {
             self.seconding.state = Seconding::Over;
-            self.outbox.push(Effect::Level(self.levels().own()));
+            self.outbox.push(Effect::Level(self.name_level()));
         }
     }
 
@@ -119,7 +117,7 @@ impl Core {
     fn needs_no_second_host(&self) -> bool {
         let replica = self.replica();
         replica.replication() < 2
-            || self.levels().own() == FormatLevel::Compatible
+            || self.name_level() == FormatLevel::Compatible
             || !self.formats.doubt_rules.needs_majority
             || !replica.lacks_second_host()
     }

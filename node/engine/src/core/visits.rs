@@ -222,7 +222,7 @@ impl Core {
             }
         }
         self.visit_outcomes = buffer;
-        visited.read_counts.visited += reads.len() as u64;
+        visited.counters.visited_reads += reads.len() as u64;
         assert_eq!(
             visited.replica.wants_round(),
             wanted_round,

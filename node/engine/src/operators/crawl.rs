@@ -68,7 +68,7 @@ impl Crawl {
         let (member, shard) = match self.waiting.pop_first() {
             Some((_, member)) => (member, None),
             None => {
-                let (member, shard) = self.summaries.poll_core()?;
+                let (member, shard) = self.summaries.poll_shard()?;
                 (member, Some(shard))
             }
         };

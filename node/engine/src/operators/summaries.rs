@@ -27,7 +27,7 @@ impl Summaries {
     }
 
     /// The next shard to ask, and a member of its host.
-    pub(super) fn poll_core(&mut self) -> Option<(Peer, u8)> {
+    pub(super) fn poll_shard(&mut self) -> Option<(Peer, u8)> {
         self.waiting.pop_if(|_| self.are_wanted)
     }
 

@@ -39,11 +39,11 @@ pub enum Effect {
     /// Put all mail of a turn into the mailbox of another shard. If there is no room, the shell
     /// returns the mail with `Core::handle_returned_parcel`.
     Mail { to: u8, parcel: Parcel },
-    /// Carry out a job on the disk, in the folder of this shard's shard, and report its end to
+    /// Carry out a job on the disk, in this shard's folder, and report its end to
     /// `Core::handle_disk`.
     Disk(DiskJob),
     /// Make the levels durable before any later effect is carried out: this one for format 3, and
-    /// `Core::rank_level`, `Core::delta_levels` and `Core::seconding`.
+    /// the other two of `Core::level`, and `Core::seconding`.
     /// If that fails, call `Core::handle_lost_log`.
     Level(FormatLevel),
     /// Close an accepted link whose peer broke the rules, after a `Refuse` message with this

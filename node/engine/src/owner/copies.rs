@@ -420,9 +420,7 @@ impl Owner {
             }
         }
     }
-}
 
-impl Owner {
     pub(super) fn follow_view(&mut self, now: Now) {
         self.settling.end(
             self.view.own.len() > 1 && !self.view.hops.is_empty(),

@@ -84,7 +84,7 @@ impl Owner {
         let [misses, hits] = cost.reads;
         self.counters.gets += misses + hits;
         self.counters.hits += hits;
-        self.read_counts.leased += u64::from(self.must_confirm(false));
+        self.counters.leased_reads += u64::from(self.must_confirm(false));
         match terms {
             Some(terms) => self.counters.count_answer(terms, false, false, now),
             None => self.counters.latencies.reads.record_at_once(),

@@ -18,17 +18,6 @@ use super::replies::{Asked, Until, Waiter};
 use super::{LocalRead, Located, Owner, Prepared};
 use crate::request::{Asker, Terms, failure};
 
-/// The requests for which the owner has written nothing, by the way in which they were confirmed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct ReadCounts {
-    /// A lease has covered them when they arrived.
-    pub leased: u64,
-    /// They have waited for a round.
-    pub confirmed: u64,
-    /// Another shard has served them in a visit. They may count as leased too.
-    pub visited: u64,
-}
-
 impl Owner {
     /// The fast path of a read. It succeeds if this shard has the key's slot, and the read need not wait.
     /// Its only effect is that a round may become due. The read of another shard or node has `terms`, and
@@ -58,7 +47,7 @@ impl Owner {
             return LocalRead::Pending;
         }
         self.evictor.recency.touch(probe, now);
-        self.read_counts.leased += u64::from(is_leased);
+        self.counters.leased_reads += u64::from(is_leased);
         self.counters.count_get(found.is_some());
         match terms {
             Some(terms) => self.counters.count_answer(terms, false, false, now),
@@ -247,7 +236,7 @@ impl Owner {
     #[inline(always)]
     pub(super) fn use_lease(&mut self, slot: Slot, now: Now) -> bool {
         let is_leased = self.replica.use_lease(slot, now);
-        self.read_counts.leased += u64::from(is_leased);
+        self.counters.leased_reads += u64::from(is_leased);
         is_leased
     }
 
@@ -255,7 +244,7 @@ impl Owner {
     #[inline]
     pub(super) fn join_round(&mut self, place: usize, may_use_lease: bool, slot: Slot, now: Now) {
         let ticket = u32::try_from(place).expect("the requests that wait are bounded");
-        self.read_counts.confirmed += 1;
+        self.counters.confirmed_reads += 1;
         self.replica.join_round(slot, ticket, may_use_lease, now);
         self.replica.hurry_read(slot, &mut self.shard, now);
     }

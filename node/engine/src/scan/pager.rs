@@ -16,7 +16,7 @@ use storage::slice::Slice;
 use storage::store::Store;
 use storage::store::record::Record;
 
-use super::glob;
+use redis_commands::glob;
 
 #[derive(Debug, Default)]
 pub(crate) struct Pager {

@@ -6,12 +6,11 @@ use std::mem;
 use proto::chord::Seconding;
 use proto::key::Key;
 use proto::message::Hello;
-use proto::message::level::FormatLevel;
+use proto::message::level::{Format, FormatLevel};
 use proto::time::Now;
 use storage::wal::memory_disk::MemoryDisk;
 
 use super::{Event, KEYS, Place, Plan, TestNet, key};
-use crate::cluster::format_levels::FormatLevels;
 use crate::core::effect::Effect;
 use crate::core::mail::Parcel;
 use crate::core::visits::{Visit, VisitTime};
@@ -224,9 +223,11 @@ impl Host {
 
     pub(super) fn store_levels(&mut self, shard: u8, names: FormatLevel) {
         let (core, stored) = (&self.seats[usize::from(shard)].core, &mut self.stored);
-        let deltas = core.delta_levels().map(FormatLevels::own);
+        let deltas = core.level(Format::Deltas);
         stored.names = stored.names.max(names);
-        stored.ranks = stored.ranks.max(core.rank_level().unwrap_or_default());
+        stored.ranks = stored
+            .ranks
+            .max(core.level(Format::Ranks).unwrap_or_default());
         stored.deltas = stored.deltas.max(deltas.unwrap_or_default());
         self.seconding = self.seconding.max(core.seconding());
         stored.is_founder |= names == FormatLevel::Founding;

@@ -131,7 +131,17 @@ impl Paths<'_> {
                 "only ~, $HOME and closed quotes are understood: write the whole path".into(),
             );
         }
-        Ok(self.folder.join(name))
+        let path = self.folder.join(name);
+        // A node of an open ring would make a new identity in place of the one that was meant.
+        let is_read = !matches!(self.key.name, "data_dir" | "log_file");
+        if is_read && !path.exists() && Path::new(name).is_file() {
+            return Err(format!(
+                "{} does not exist, because paths start at the configuration's folder: to use \
+                 {name} of the working folder, write its absolute path",
+                path.display()
+            ));
+        }
+        Ok(path)
     }
 }
 

@@ -124,7 +124,14 @@ pub(super) fn is_none(text: &str) -> bool {
 /// A duration in whole milliseconds, rounded up, as a node keeps its times.
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    let ms = input::duration(text)?.as_micros().div_ceil(1_000);
+    // Milliseconds have no fractions here: the point in `1.500ms` separates thousands.
+    let unit = &text[text.trim_end_matches(char::is_alphabetic).len()..];
+    if text.contains('.') && input::duration(&format!("1{unit}"))? <= Duration::from_millis(1) {
+        return None;
+    }
+    let duration = input::duration(text)?;
+    // The nanoseconds of a long duration are rounding errors, but a short one must not become 0.
+    let ms = (duration.as_micros().div_ceil(1_000)).max((!duration.is_zero()).into());
     ms.try_into().ok().map(Duration::from_millis)
 }
 
@@ -255,6 +262,8 @@ mod tests {
         for (text, ms) in [
             ("0.0505", 51),
             ("1us", 1),
+            ("0.0000001s", 1),
+            ("0s", 0),
             ("0.1s", 100),
             ("100.1d", 8_648_640_000),
         ] {
@@ -263,6 +272,13 @@ mod tests {
                 Some(Duration::from_millis(ms)),
                 "{text}"
             );
+        }
+    }
+
+    #[test]
+    fn a_point_among_milliseconds_is_refused() {
+        for text in ["1.500ms", "1.000 ms", "2.500msec"] {
+            assert_eq!(parse_duration(text), None, "{text}");
         }
     }
 

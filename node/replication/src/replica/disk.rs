@@ -82,9 +82,7 @@ impl Replica {
         self.recheck_now(copies, now);
         self.judge_hang(copies, now);
     }
-}
 
-impl Replica {
     #[cold]
     fn is_group_full(&self, slot: Slot) -> bool {
         let Host { room, reach, .. } = &self.host;

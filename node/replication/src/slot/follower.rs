@@ -799,5 +799,5 @@ const SILENT_INTERVALS: u32 = 3;
 const OFFER_DOUBLINGS: u32 = 7;
 /// The same for a copy outside the group. Its offers then cost about as much as the comparisons of the slot.
 const OUTSIDE_DOUBLINGS: u32 = 5;
-/// The exchange ids of offers stay below those that `wire` reserves.
+/// The exchange ids of offers stay below those that the codec reserves.
 const EXCHANGE_IDS: u32 = 1 << 31;

@@ -427,7 +427,7 @@ fn counters() -> [Row; 70] {
         ("mailbox_hops", "Requests handed to another shard", None, |c| c.counters.mailbox_hops),
         ("mailbox_parcels", "Parcels sent to another shard, each with the mail of a turn", None, |c| c.mail.0),
         ("mailbox_wakes", "Times that a shard woke another one for its mail", None, |c| c.mail.1),
-        ("visit_reads", "Reads that a shard served from a sleeping one, without mail", None, |c| c.reads.visited),
+        ("visit_reads", "Reads that a shard served from a sleeping one, without mail", None, |c| c.counters.visited_reads),
         ("visit_waits", "Times that a shard had to wait for the end of such a visit", None, |c| c.visit_waits),
         ("failed_requests", "Requests that failed", None, |c| c.counters.failed_requests),
         ("disowned", "Nodes asked that did not own the key", None, |c| c.counters.disowned),
@@ -466,8 +466,8 @@ fn counters() -> [Row; 70] {
         ("store_dropped_writes", "Writes lost before their answer", None, |c| {
             c.shard.dropped_writes
         }),
-        ("store_leased_reads", "Reads that a lease has covered, so that they asked no other host", None, |c| c.reads.leased),
-        ("store_confirmed_reads", "Reads, and writes without effect, that waited for a round of a majority", None, |c| c.reads.confirmed),
+        ("store_leased_reads", "Reads that a lease has covered, so that they asked no other host", None, |c| c.counters.leased_reads),
+        ("store_confirmed_reads", "Reads, and writes without effect, that waited for a round of a majority", None, |c| c.counters.confirmed_reads),
         ("store_waited_reads", "Reads that waited for a write of their key", None, |c| {
             c.counters.waited_reads
         }),

@@ -51,6 +51,7 @@ pub(super) struct NodeStatus {
     api_address: String,
     p2p_address: String,
     admin_address: String,
+    #[serde(rename = "cores")]
     shards: u8,
     io_driver: &'static str,
     io_driver_reason: String,

@@ -12,7 +12,7 @@ use data::manifest::FORMAT_DELTAS;
 use engine::cluster::format_levels::FormatLevels;
 use engine::core::Core;
 use engine::operators::member::RingMember;
-use proto::message::level::FormatLevel;
+use proto::message::level::{Format, FormatLevel};
 use proto::peer::NodeName;
 use serde::Deserialize;
 
@@ -140,7 +140,7 @@ async fn answers(
                 it.shell.settle_decided();
             }
             it.shell.look(|core| {
-                let all = [Some(core.levels()), core.rank_levels(), core.delta_levels()];
+                let all = [Format::Names, Format::Ranks, Format::Deltas].map(|it| core.levels(it));
                 Vec::from_iter(all.into_iter().flatten().cloned())
             })
         });

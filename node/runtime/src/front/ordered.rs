@@ -514,7 +514,7 @@ impl ApiQueue {
     /// the writer waits for its answer, so that several answers leave in one send: a send costs
     /// more than the way to another shard and back.
     pub(crate) fn hand(&mut self, taker: Taker) {
-        if let (Taker::Core, Some(asked)) = (taker, self.asked.back_mut()) {
+        if let (Taker::OtherShard, Some(asked)) = (taker, self.asked.back_mut()) {
             asked.is_near = true;
             self.near += 1;
         }
@@ -542,7 +542,7 @@ impl ApiQueue {
             held_bytes: u32::try_from(held_bytes).unwrap_or(u32::MAX),
         };
         match taker {
-            Taker::Shard | Taker::Core => self.shard_writes.push_back(write),
+            Taker::Shard | Taker::OtherShard => self.shard_writes.push_back(write),
             Taker::Elsewhere => self.writes.push_back(write),
             Taker::Answered => return,
         }

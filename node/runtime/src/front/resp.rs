@@ -36,12 +36,13 @@ use std::net::TcpStream;
 use std::rc::Rc;
 
 use engine::core::Core;
-use engine::owner::{Located, whole_number};
+use engine::owner::Located;
 use proto::key::Key;
 use proto::message::Request;
 use proto::resp::Words;
 use proto::time::Now;
 use redis_commands::args::{Args, NOT_WHOLE};
+use redis_commands::outcome::whole_number;
 use redis_commands::program::Mode;
 use redis_commands::query;
 use redis_commands::reply::{self, Reply, Shape};

@@ -13,14 +13,13 @@ use engine::latency::Histogram;
 use engine::operators::inquiries::Inquiry;
 use engine::operators::member::advise_on_doubt;
 use engine::operators::{AdminAnswer, AdminRequest};
-use engine::owner::ReadCounts;
 use engine::scan::ScanRequest;
 use monoio::time;
 use proto::chord::Ring;
 use proto::id::Id;
 use proto::kademlia::{self, Kademlia};
 use proto::message::health::ClockState;
-use proto::message::level::FormatLevel;
+use proto::message::level::{Format, FormatLevel};
 use proto::message::{Answer, LookupMode, Request};
 use proto::peer::NodeName;
 use replication::{CopiesReport, DiskState, DoubtReport, Protocol, WorkCounts};
@@ -135,11 +134,9 @@ impl Health {
             tombstone_times: core.shard().store().tombstone_times(),
             refused_full: core.shard().counters().refused_full,
             has_distrusted: core.has_distrusted(),
-            has_new_format: core.levels().own() == FormatLevel::New
-                || core.rank_level() == Some(FormatLevel::New)
-                || core
-                    .delta_levels()
-                    .is_some_and(|it| it.own() == FormatLevel::New),
+            has_new_format: [Format::Names, Format::Ranks, Format::Deltas]
+                .into_iter()
+                .any(|it| core.level(it) == Some(FormatLevel::New)),
             doubt: core.doubt_report(),
         }
     }
@@ -173,7 +170,6 @@ pub(crate) struct ShardReport {
     pub(crate) clock_skew_ms: u64,
     pub(crate) shard: ShardCounters,
     pub(crate) index_bytes: u64,
-    pub(crate) reads: ReadCounts,
     pub(crate) slot_work: WorkCounts,
     pub(crate) is_on_probation: bool,
     pub(crate) lacks_second_host: bool,
@@ -267,14 +263,12 @@ impl ShardReport {
                     .is_some_and(|it| it.down().any(|(_, fault)| fault.obstacle().is_some())),
                 exclusion: core.roster().and_then(|it| it.exclusion(shell.last_turn())),
                 is_settled: core.ring().is_some_and(Ring::is_settled),
-                level: core.levels().own(),
+                level: core.name_level(),
                 format: core.format(),
-                lacks_format_5: core
-                    .delta_levels()
-                    .is_some_and(|it| it.own() == FormatLevel::Compatible),
-                awaits_upgrade: core.rank_level().is_some_and(|it| {
+                lacks_format_5: core.level(Format::Deltas) == Some(FormatLevel::Compatible),
+                awaits_upgrade: core.level(Format::Ranks).is_some_and(|it| {
                     it == FormatLevel::Compatible
-                        || it < FormatLevel::New && core.levels().own().is_agreed()
+                        || it < FormatLevel::New && core.name_level().is_agreed()
                 }),
                 counters: core.counters(),
                 copies: core.copies_report(),
@@ -283,7 +277,6 @@ impl ShardReport {
                 clock_correction_ms: core.clock().correction_ms(),
                 clock_skew_ms: core.clock_skew_ms(),
                 shard: *core.shard().counters(),
-                reads: core.read_counts(),
                 slot_work: core.replica().work(),
                 is_on_probation: core.replica().probation_end().is_some(),
                 lacks_second_host: core.lacks_second_host(),

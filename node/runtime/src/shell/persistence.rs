@@ -7,7 +7,7 @@ use std::{io, mem};
 use data::{manifest, set_aside};
 use engine::cluster::format_levels::FormatLevels;
 use engine::core::Core;
-use proto::message::level::FormatLevel;
+use proto::message::level::{Format, FormatLevel};
 use storage::wal::disk::{DiskDone, DiskJob, DiskOp};
 
 use super::Shell;
@@ -44,8 +44,11 @@ impl Shell {
     #[cold]
     pub(super) fn store_level(&self, level: FormatLevel) {
         let (ranks, deltas, format) = self.look(|core| {
-            let deltas = core.delta_levels().map(FormatLevels::own);
-            (core.rank_level(), deltas, core.format())
+            (
+                core.level(Format::Ranks),
+                core.level(Format::Deltas),
+                core.format(),
+            )
         });
         let seconding = self.look(Core::seconding);
         // Each of the three levels is stored by itself.

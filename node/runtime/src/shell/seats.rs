@@ -1,7 +1,7 @@
-//! Leaves a shard's shard at its *seat* between turns, where other shards may visit it for their reads.
+//! Leaves a shard's engine at its *seat* between turns, where other shards may visit it for their reads.
 //! `engine::core::visits` decides what a visit may do.
 //!
-//! A shard takes its shard out of the mutex instead of holding the lock. So nested borrows cannot deadlock,
+//! A shard takes its engine out of the mutex instead of holding the lock. So nested borrows cannot deadlock,
 //! and a visitor never waits.
 
 use std::cell::{Cell, Ref, RefCell, RefMut};

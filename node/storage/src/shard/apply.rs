@@ -10,7 +10,7 @@ use proto::time::Now;
 use super::hard_states::HardStates;
 use super::in_flight::Write;
 use super::limit::Cause;
-use super::replay::{end_replay, restore, restore_keeping};
+use super::replay::{end_replay, restore};
 use super::replay_limit::{self, show_full};
 use super::{Applied, Backing, Found, Shard, ShardCounters, WriteError, pending, second_pass};
 use crate::store::delta::Delta;
@@ -510,8 +510,7 @@ impl Shard {
                         Entry::Commit(_) | Entry::DroppedSlot(_) => {}
                     }
                 }
-                let mut put =
-                    restore_keeping(store, stamp, segment, entries, self.keeps_expired, now);
+                let mut put = restore(store, stamp, segment, entries, self.keeps_expired, now);
                 // At the cap, expired values would displace tombstones.
                 let is_tight = put.is_err() || store.host_bytes() > host_max / 8 * 7;
                 if is_tight && std::mem::take(&mut self.keeps_expired) {
@@ -520,10 +519,10 @@ impl Shard {
                     replay::save_expired(store, now);
                     store.advance(Now { mono, ..now }, usize::MAX);
                     store.shrink_to_fit();
-                    put = restore(store, stamp, segment, entries, now);
+                    put = restore(store, stamp, segment, entries, false, now);
                 }
                 if put.is_err() && replay_limit::raise(store, memory_max) {
-                    put = restore(store, stamp, segment, entries, now);
+                    put = restore(store, stamp, segment, entries, false, now);
                 }
                 put.map_err(|error| show_full(&error, host_max))
             });

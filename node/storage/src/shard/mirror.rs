@@ -31,7 +31,7 @@ impl Shard {
     }
 
     /// Makes `record` the record of its key. A [`Record::forget`] leaves the key without a record.
-    /// If it `is_beyond_cap`, it takes memory like [`Shard::apply_beyond_cap`].
+    /// If it `is_beyond_cap`, it takes memory as in [`Shard::apply_copy`].
     pub fn replace_record(
         &mut self,
         record: &Record<'_>,

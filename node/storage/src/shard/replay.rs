@@ -8,20 +8,10 @@ use crate::wal::entry::Entry;
 use crate::wal::names::{FileName, SegmentNumber};
 use crate::wal::recovery::RecoveryError;
 
-/// Applies entries of a segment to a store. Call [`end_replay`] after the last one of a log.
+/// Applies entries of a segment to a store. It prefetches for all of them first, so that their cache
+/// misses overlap. If it `keeps_expired` values, it does not trust the clock. Call [`end_replay`]
+/// after the last entry of a log.
 pub fn restore(
-    store: &mut Store,
-    stamp: &mut u64,
-    segment: SegmentNumber,
-    entries: &[Entry<'_>],
-    now: Now,
-) -> Result<(), PutError> {
-    restore_keeping(store, stamp, segment, entries, false, now)
-}
-
-/// Applies entries of a segment. It prefetches for all of them first, so that their cache misses
-/// overlap. If it `keeps_expired` values, it does not trust the clock.
-pub(super) fn restore_keeping(
     store: &mut Store,
     stamp: &mut u64,
     segment: SegmentNumber,

@@ -276,7 +276,7 @@ impl Run {
         for tag in 0..=KEYS {
             let key = key(tag);
             let probe = self.store.prepare(&key);
-            let read = self.store.get_prepared(probe, &key, wall_ms);
+            let read = self.store.get_probed(probe, &key, wall_ms);
             let read = read.map(|it| (it.version, it.expiry_ms, Some(it.value.to_vec())));
             let held = self.model.get(&key).filter(|held| held.is_shown(wall_ms));
             let held = held.map(|it| (it.version, it.expiry_ms, it.value.clone()));

@@ -57,6 +57,5 @@ impl Eviction {
     }
 }
 
-/// The lower bits tell the format, `minority` and `routing`.
 const _: () = assert!(Eviction::WORDS.len() == 1 << 2, "a policy has two bits");
 const _: () = assert!(features::evicts_all_keys(Eviction::AllKeysLru.features()));

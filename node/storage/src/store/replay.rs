@@ -146,7 +146,7 @@ pub(crate) fn restore(
     if is_gone {
         record = Record::tombstone(record.key, record.version, record.end_ms);
     }
-    if store.put_prepared(probe, &record, origin, now)? == PutOutcome::Stale {
+    if store.put_probed(probe, &record, origin, now)? == PutOutcome::Stale {
         store.note_repeated(probe, &record, origin, now);
     }
     Ok(())
@@ -219,7 +219,7 @@ fn restore_delta(
     let put = match is_gone {
         true => Ok(true),
         false => store
-            .put_prepared(probe, &record_of(&whole), origin, now)
+            .put_probed(probe, &record_of(&whole), origin, now)
             .map(|_| false),
     };
     // After an error, the entry comes again with a higher cap. A repeated delta changes nothing.

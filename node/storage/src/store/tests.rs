@@ -69,7 +69,7 @@ fn a_warmed_probe_is_right_after_records_have_moved() {
     assert!(store.remove(&key(0), 0) && store.remove(&key(2), 0));
     let put = store.put(&record(1, 2, 0, &[7; 100]), Now::default());
     assert_eq!(put, Ok(PutOutcome::Replaced));
-    let read = |number: u64| store.get_prepared(probes[number as usize], &key(number), 0);
+    let read = |number: u64| store.get_probed(probes[number as usize], &key(number), 0);
     let values = [0, 1, 2].map(|number| read(number).map(|found| found.value));
     assert_eq!(values, [None, Some(&[7; 100][..]), None]);
 }
@@ -420,7 +420,7 @@ fn a_pass_finds_each_record_of_the_sought_segments_while_the_store_changes() {
             ..Record::new(key_of(segment), version, segment % 5 * segment * 4, value)
         };
         let (probe, origin) = (store.probe(&record.key), Origin::new(None, segment));
-        let put = store.put_prepared(probe, &record, origin, Now::default());
+        let put = store.put_probed(probe, &record, origin, Now::default());
         put.unwrap();
     }
     let (sought, mut cursor) = (Segments::new(1_001, 4_000), SlabCursor::default());
@@ -469,7 +469,7 @@ fn a_name_is_kept_beside_values_of_any_length_and_counted_in_its_slot() {
                 ..Record::new(key, version, expiry_ms, &value[..bytes])
             };
             store
-                .put_prepared(store.probe(&key), &record, Origin::new(None, 0xffff), now)
+                .put_probed(store.probe(&key), &record, Origin::new(None, 0xffff), now)
                 .unwrap();
             assert!(store.record(&key) == Some(record), "{bytes} bytes");
             let expiring = u32::from(expiry_ms != 0);

@@ -289,3 +289,40 @@ fn a_link_sends_while_a_record_has_arrived_in_part() {
     }
     assert_eq!(polled(&mut pair.acceptor), [ping]);
 }
+
+/// Links never renew their keys, so the peer is a bare TLS client.
+#[test]
+fn a_link_goes_on_after_the_peer_has_renewed_its_keys() {
+    use std::io::{Read as _, Write as _};
+
+    let authority = Authority::new();
+    let client = config(&authority, A, Role::Client).tls.client.clone();
+    let mut tls = rustls::ClientConnection::new(client, "node".try_into().unwrap()).unwrap();
+    let mut node = Link::accept(&config(&authority, B, Role::Node));
+    let exchange = |tls: &mut rustls::ClientConnection, node: &mut Link, plaintext: &[u8]| {
+        let (mut forth, mut back, mut answer) = (Vec::new(), Vec::new(), Vec::new());
+        tls.writer().write_all(plaintext).unwrap();
+        while tls.wants_write() {
+            tls.write_tls(&mut forth).unwrap();
+        }
+        node.receive(&forth).unwrap();
+        node.transmit(&mut back);
+        let mut back = &back[..];
+        while !back.is_empty() {
+            tls.read_tls(&mut back).unwrap();
+            tls.process_new_packets().unwrap();
+            let _would_block = tls.reader().read_to_end(&mut answer);
+        }
+        answer
+    };
+    exchange(&mut tls, &mut node, &[]);
+    let hello = frame(0, &Message::Hello(hello(A, Role::Client)));
+    exchange(&mut tls, &mut node, &hello);
+    let (ping, pong) = (frame(1, &Message::Ping), frame(1, &Message::Pong));
+    for _ in 0..3 {
+        tls.refresh_traffic_keys().unwrap();
+        node.write_frames(&pong);
+        assert_eq!(exchange(&mut tls, &mut node, &ping), pong);
+        assert_eq!(polled(&mut node), std::slice::from_ref(&ping));
+    }
+}

@@ -8,9 +8,9 @@ use std::path::PathBuf;
 
 use harness::builder::RingBuilder;
 use harness::certs::Authority;
-use harness::circle::Node;
 use harness::deadline::{self, secs};
 use harness::dht::{self, Client};
+use harness::handle::Node;
 use harness::process::Process;
 use harness::ring::Ring;
 use harness::serve::{Plan, Serve};

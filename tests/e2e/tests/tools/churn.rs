@@ -374,7 +374,7 @@ fn commands_end_the_nodes_of_other_hosts() {
 
 #[test]
 #[ignore = "long: half a minute of churn"]
-fn an_open_ring_with_log_s_goes_through_churn() {
+fn an_open_ring_with_encrypted_logs_goes_through_churn() {
     let _permit = Permit::whole_machine();
     let args = "--dev 5 --set admission=work --set encryption_key=thirty-two-bytes-of-a-test-key-1 --session 15s --duration 30s --rate 300 --judge";
     let events = churn(

@@ -95,10 +95,10 @@ fn print(outcomes: &[Outcome]) {
             outcomes.iter().filter(|it| it.failure.is_some()).count(),
             wait.unwrap_or(Duration::ZERO).as_millis(),
             most(|it| it.errors.len() as u64),
-            most(|it| it.live_given_up),
-            most(|it| it.frames),
-            most(|it| it.bytes / 1_000),
-            most(|it| it.steps),
+            most(|it| it.cost.live_given_up),
+            most(|it| it.cost.frames),
+            most(|it| it.cost.bytes / 1_000),
+            most(|it| it.cost.steps),
             most(|it| it.longest_unknown_wait.as_millis() as u64),
         );
     }

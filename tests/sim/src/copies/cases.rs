@@ -6,7 +6,7 @@ use proto::planted::Bug;
 
 use super::plan::Step::{Crash, Cut, Deliver, Fill, Notice, Start, Sync, Write};
 use super::plan::{REFUSE, SERVE};
-pub use super::story::Outcome;
+use super::story::Outcome;
 use super::story::Story;
 
 pub const CASES: [(Bug, fn() -> Outcome); 10] = [

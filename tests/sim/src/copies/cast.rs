@@ -554,7 +554,7 @@ impl Cast {
             Content::Round(..) => unreachable!("it is answered"),
             Content::RoundAnswer(answer) => machine.handle_round_answer(name, answer, log, now),
             Content::Request(request) => {
-                machine.handle_request(name, asker, slot, *request, log, now)
+                machine.handle_request(name, asker, slot, *request, log, now);
             }
             Content::Response(response) => {
                 machine.handle_response(name, slot, exchange_of(request), response, log, now);
@@ -713,7 +713,7 @@ impl Cast {
                 world.send(number, to, RequestId::default(), Content::Leaving);
             }
             Output::Drop { .. } if self.plan.ranks.is_some() => {
-                world.hosts[number].log.begin_drop()
+                world.hosts[number].log.begin_drop();
             }
             Output::Drop { .. } => {
                 let may_drop = rules::may_drop(self, world, number);

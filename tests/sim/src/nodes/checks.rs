@@ -207,7 +207,7 @@ impl Run {
                 .filter(|slot| slot.shard(setup.shards) == number);
             let slots: Vec<_> = own.filter(|slot| core.is_in_doubt(**slot)).collect();
             let is_in_sync = copies.unserved + copies.misplaced + copies.incomplete() == 0;
-            let level = core.levels().own();
+            let level = core.name_level();
             (!is_in_sync).then(|| {
                 format!("    shard {node}.{number} ({level:?}): {copies:?}, {doubt:?} {slots:?}\n")
             })

@@ -13,7 +13,7 @@ use proto::slot::Slot;
 use super::coverage::{Coverage, RarePath};
 use super::founding::check_two_disks;
 use super::history::{History, Sight, WriteId};
-use super::host::Asked as Question;
+use super::host::Asked;
 use super::node_events::NodeState;
 use super::swarm::Load;
 use super::world::{Connection, World};
@@ -22,7 +22,7 @@ use crate::log_script::{key_of, name_of, number_of};
 
 /// The clients with their open requests.
 pub(super) struct Clients {
-    asked: BTreeMap<Ticket, Asked>,
+    asked: BTreeMap<Ticket, Pending>,
     /// The request whose answer is kept for [`Clients::take_awaited`].
     awaited: Option<Ticket>,
     /// The kept answer, once it has come.
@@ -49,7 +49,7 @@ pub(super) struct Heard {
 }
 
 /// An open request.
-struct Asked {
+struct Pending {
     what: What,
     node: usize,
     /// The latest time for the answer.
@@ -138,7 +138,7 @@ impl Clients {
         let value = history.value(id);
         let mut request = Request::put(name(key), ttl_s, value);
         request.name = name_of(key as u16).map(<[u8]>::to_vec);
-        let ticket = self.ask(world, node, Question::Key(request), What::Put(id), sent);
+        let ticket = self.ask(world, node, Asked::Key(request), What::Put(id), sent);
         if ticket.is_none() {
             history.refused(id);
         }
@@ -155,7 +155,7 @@ impl Clients {
     ) -> Option<Ticket> {
         let sent = sight(world, history, key);
         let id = history.delete(sent.clone());
-        let request = Question::Key(Request::delete(name(key)));
+        let request = Asked::Key(Request::delete(name(key)));
         let ticket = self.ask(world, node, request, What::Delete(id), sent);
         if ticket.is_none() {
             history.refused(id);
@@ -172,7 +172,7 @@ impl Clients {
         key: usize,
     ) -> Option<Ticket> {
         let sent = sight(world, history, key);
-        let request = Question::Key(Request::get(name(key)));
+        let request = Asked::Key(Request::get(name(key)));
         self.ask(world, node, request, What::Get, sent)
     }
 
@@ -186,7 +186,7 @@ impl Clients {
         mode: LookupMode,
     ) -> Option<Ticket> {
         let sent = sight(world, history, 0);
-        let request = Question::Lookup(target, mode);
+        let request = Asked::Lookup(target, mode);
         self.ask(world, node, request, What::Lookup(target), sent)
     }
 
@@ -199,7 +199,7 @@ impl Clients {
         request: Request<Vec<u8>>,
     ) -> Option<Ticket> {
         let sent = sight(world, history, number_of(&request.key).unwrap_or(0));
-        self.ask(world, node, Question::Key(request), What::Call, sent)
+        self.ask(world, node, Asked::Key(request), What::Call, sent)
     }
 
     /// The same over a connection.
@@ -225,15 +225,15 @@ impl Clients {
         &mut self,
         world: &mut World,
         node: usize,
-        request: Question,
+        request: Asked,
         what: What,
         sent: Sight,
     ) -> Option<Ticket> {
         let shard = self.dice.index(usize::from(world.setup().shards));
         let shard = u8::try_from(shard).expect("few shards");
         let (slot, is_own) = match &request {
-            Question::Key(request) => (Some(request.key.slot()), owns(world, node, request)),
-            Question::Lookup(..) => (None, false),
+            Asked::Key(request) => (Some(request.key.slot()), owns(world, node, request)),
+            Asked::Lookup(..) => (None, false),
         };
         let is_doomed =
             matches!(what, What::Lookup(target) if must_fail(world, (node, shard), target));
@@ -255,7 +255,7 @@ impl Clients {
     ) {
         let excused = self.excused.get(&node).copied().unwrap_or_default();
         let by = world.now().max(excused) + world.setup().request_deadline + ANSWER_SLACK;
-        let asked = Asked {
+        let asked = Pending {
             what,
             node,
             by,
@@ -386,7 +386,7 @@ impl Clients {
 
     /// Fails when an answer is overdue.
     pub(super) fn check_deadlines(&self, world: &World) -> Result<(), String> {
-        let is_late = |ticket: Ticket, asked: &Asked| {
+        let is_late = |ticket: Ticket, asked: &Pending| {
             let excused = self.excused.get(&asked.node).copied().unwrap_or_default();
             let renewed_at = world.renewed_at(asked.node, ticket);
             let time = world.setup().request_deadline + ANSWER_SLACK;
@@ -396,7 +396,7 @@ impl Clients {
         };
         let mut late = self.asked.iter().filter(|it| is_late(*it.0, it.1));
         late.next().map_or(Ok(()), |(ticket, asked)| {
-            let Asked {
+            let Pending {
                 what, node, sent, ..
             } = asked;
             let (key, at) = (sent.key, sent.at);
@@ -407,7 +407,7 @@ impl Clients {
     }
 }
 
-impl Asked {
+impl Pending {
     fn judge(
         &self,
         answer: &Answer<Vec<u8>>,

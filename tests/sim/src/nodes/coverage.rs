@@ -75,7 +75,7 @@ pub enum RarePath {
     LongWay,
     /// A lookup ended without an owner.
     LookupFailed,
-    /// A shard handed a request to the shard of another shard.
+    /// A shard handed a request to another shard.
     OtherShard,
     /// A node joined an existing ring for the first time.
     Joined,

@@ -18,7 +18,7 @@ use proto::slot::Slot;
 use storage::wal::settings::SyncPolicy;
 
 use self::counting::{Clients, Results};
-pub use super::work::Cost;
+use super::work::Cost;
 use super::{DiskMood, LogSetup, NodeEvent, NodeState, Setup, World};
 
 /// The load and the faults that clients have met during one event.
@@ -31,12 +31,6 @@ pub struct Outcome {
     pub(crate) longest_unknown_wait: Duration,
     /// The errors of clients, each with its time since the event and its node.
     pub errors: Vec<String>,
-    pub frames: u64,
-    pub bytes: u64,
-    /// The steps of slots.
-    pub steps: u64,
-    /// How often a shard gave up a host that ran and was in reach.
-    pub(crate) live_given_up: u64,
     pub cost: Cost,
     /// The sum of the waits that clients have noticed.
     pub waited: Duration,
@@ -72,7 +66,7 @@ enum Promise {
     /// The same after a host has waited for its disk.
     DiskFailover,
     /// The same after the shards of a host have waited for one that stands still.
-    CoreFailover,
+    ShardFailover,
     /// Only the requests in progress at the first two stalls of a host may fail.
     Stalls,
     /// They get no wrong answer, but too few hosts can write.
@@ -184,7 +178,7 @@ impl Failover {
 
     fn stop_shard(&mut self, victim: usize) {
         let shard = self.dice.below(self.world.setup.shards.into()) as u8;
-        self.observe("standstill", Promise::CoreFailover, |it| {
+        self.observe("standstill", Promise::ShardFailover, |it| {
             it.world.stop_thread(victim, shard);
             it.run_for(STANDSTILL + FAILOVER_WAIT_MAX)?;
             it.last()
@@ -436,7 +430,7 @@ impl Failover {
             Promise::Failover | Promise::Silence => (FAILOVER_WAIT_MAX, Some(FAILOVER_WAIT_MAX)),
             Promise::LateFailover => (FAILOVER_WAIT_MAX + GRACE, Some(FAILOVER_WAIT_MAX + GRACE)),
             Promise::DiskFailover => (FAILOVER_WAIT_MAX + HANG, Some(FAILOVER_WAIT_MAX + HANG)),
-            Promise::CoreFailover => (
+            Promise::ShardFailover => (
                 FAILOVER_WAIT_MAX + STANDSTILL,
                 Some(FAILOVER_WAIT_MAX + STANDSTILL),
             ),
@@ -461,10 +455,6 @@ impl Failover {
             longest_wait: first.wait,
             longest_unknown_wait: repeated.wait,
             errors: errors.into_iter().map(|(_, error)| error).collect(),
-            frames: cost.frames,
-            bytes: cost.bytes,
-            steps: cost.steps,
-            live_given_up: cost.live_given_up,
             cost,
             waited,
             time: self.world.now() - began,

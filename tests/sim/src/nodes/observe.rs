@@ -100,11 +100,11 @@ impl World {
         }
     }
 
-    pub(super) fn observe_output(&mut self, from: Place, output: &Effect) {
+    pub(super) fn observe_effect(&mut self, from: Place, effect: &Effect) {
         if !self.is_observed() {
             return;
         }
-        match output {
+        match effect {
             Effect::Send { to, frames } => {
                 self.take(from, LINK, to.as_str().as_bytes());
                 self.take(from, SEND, frames);
@@ -123,14 +123,14 @@ impl World {
         }
         // `answer_client` reports the answers to clients.
         let is_answer = matches!(
-            output,
+            effect,
             Effect::Answers(_)
                 | Effect::Reply {
                     link: CLIENT_LINKS..,
                     ..
                 }
         );
-        let told = (self.has_watcher() && !is_answer).then(|| self.tell_output(output));
+        let told = (self.has_watcher() && !is_answer).then(|| self.tell_effect(effect));
         if let Some(told) = told {
             self.note(usize::from(from.node), Some(from.shard), || told);
         }
@@ -173,8 +173,8 @@ impl World {
         }
     }
 
-    fn tell_output(&self, output: &Effect) -> String {
-        match output {
+    fn tell_effect(&self, effect: &Effect) -> String {
+        match effect {
             Effect::Send { to, frames } => {
                 format!("-> {to}: {}", Spoken(&self.setup.params, frames))
             }

@@ -224,7 +224,7 @@ impl Run {
     /// Upgrades the ring when the command would, and notes when the memberships are durable.
     pub(super) fn look_at_upgrade(&mut self) {
         let faults = self.disturbances();
-        let is_upgraded = |core: &Core| core.levels().own() == FormatLevel::Upgraded;
+        let is_upgraded = |core: &Core| core.name_level() == FormatLevel::Upgraded;
         match self.promises.memberships {
             Memberships::Planned(at)
                 if at <= self.world.now() && !self.is_liveness && self.is_sound() =>

@@ -14,7 +14,7 @@ use proto::features;
 use proto::founding_id::FoundingId;
 use proto::message::Hello;
 use proto::message::Role;
-use proto::message::level::FormatLevel;
+use proto::message::level::{Format, FormatLevel};
 use proto::time::Now;
 use storage::shard::Phase;
 use storage::wal::disk::DiskJob;
@@ -167,14 +167,14 @@ impl World {
 
     /// Carries out the outputs of a shard.
     fn settle(&mut self, to: Place, poll: fn(&mut Core) -> Option<Effect>) {
-        while let Some(output) = self.seat(to).and_then(|seat| poll(&mut seat.core)) {
-            self.observe_output(to, &output);
-            self.carry_out(to, output);
+        while let Some(effect) = self.seat(to).and_then(|seat| poll(&mut seat.core)) {
+            self.observe_effect(to, &effect);
+            self.carry_out(to, effect);
         }
     }
 
-    fn carry_out(&mut self, from: Place, output: Effect) {
-        match output {
+    fn carry_out(&mut self, from: Place, effect: Effect) {
+        match effect {
             Effect::Send { to, frames } => self.send(from, &to, frames),
             Effect::EndIfStuck { peer, .. } => self.end_if_stuck(from, &peer),
             Effect::Reply { link, frames } if link >= CLIENT_LINKS => {
@@ -197,10 +197,8 @@ impl World {
                 self.begin_job(from, job);
             }
             Effect::Level(level) => {
-                let rank_level = self.seat(from).and_then(|it| it.core.rank_level());
-                let delta_level = self
-                    .seat(from)
-                    .and_then(|it| Some(it.core.delta_levels()?.own()));
+                let [rank_level, delta_level] = [Format::Ranks, Format::Deltas]
+                    .map(|format| self.seat(from)?.core.level(format));
                 let seconding = self.seat(from).map(|it| it.core.seconding());
                 let host = &mut self.hosts[usize::from(from.node)];
                 // Each process of each host would draw another number.

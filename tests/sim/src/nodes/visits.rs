@@ -186,7 +186,7 @@ impl Story {
             if story
                 .world
                 .core(owner, HOME)
-                .is_some_and(|it| it.read_counts().visited > 0)
+                .is_some_and(|it| it.counters().visited_reads > 0)
             {
                 return Ok(story);
             }
@@ -262,7 +262,7 @@ mod tests {
             let processes = run.world.hosts.iter().filter_map(|it| it.process.as_ref());
             processes
                 .flat_map(|it| &it.seats)
-                .any(|it| it.core.read_counts().visited > 0)
+                .any(|it| it.core.counters().visited_reads > 0)
         };
         assert!(
             (1..20)

@@ -80,7 +80,7 @@ fn row(nodes: usize, bits: u8, mode: LookupMode, found: &Found) -> [Cell; 7] {
     [
         Cell::from(nodes),
         Cell::from(1u64 << bits),
-        Cell::from(way(mode)),
+        Cell::from(mode.name()),
         Cell::Figure(found.rpcs.mean(), 2),
         Cell::Figure(messages, 2),
         Cell::Figure(bytes, 0),
@@ -102,7 +102,7 @@ fn gates(chapter: &mut Chapter, nodes: usize, bits: u8, mode: LookupMode, found:
         LookupMode::Iterative => 0.0,
         _ => away * found.lookups() as f64,
     };
-    let name = format!("N = {nodes}, base {}, {}: messages", 1 << bits, way(mode));
+    let name = format!("N = {nodes}, base {}, {}: messages", 1 << bits, mode.name());
     let messages = found.traffic.messages as f64;
     chapter
         .gates
@@ -116,13 +116,4 @@ fn per_lookup(found: &Found) -> (f64, f64) {
         traffic.messages as f64 / lookups,
         traffic.bytes as f64 / lookups,
     )
-}
-
-const fn way(mode: LookupMode) -> &'static str {
-    match mode {
-        LookupMode::Cached => "cached",
-        LookupMode::Recursive => "recursive",
-        LookupMode::Traced => "traced",
-        LookupMode::Iterative => "iterative",
-    }
 }

@@ -124,7 +124,7 @@ impl Core {
                 self.outbox.reply(reply, &Message::Doubt(doubt));
             }
             Message::Copies(request) => {
-                self.admit_copy_request(sender, *request, header.body_len as usize)
+                self.admit_copy_request(sender, *request, header.body_len as usize);
             }
             Message::RoundProbe(probe) => self.answer_round(reply, &probe),
             Message::Probes(probes) => {

@@ -51,7 +51,7 @@ fn owner(net: &TestNet) -> &Core {
 
 /// Reads some keys in one turn. Returns how many of the reads were served in a visit.
 fn visits(net: &mut TestNet, gateway: Place, keys: &[Key]) -> u64 {
-    let before = owner(net).read_counts().visited;
+    let before = owner(net).counters().visited_reads;
     let tickets = net.begin_all(
         gateway,
         &Vec::from_iter(keys.iter().map(|it| Request::get(*it))),
@@ -59,7 +59,7 @@ fn visits(net: &mut TestNet, gateway: Place, keys: &[Key]) -> u64 {
     for ticket in tickets {
         value_of(net.wait(ticket, 10));
     }
-    owner(net).read_counts().visited - before
+    owner(net).counters().visited_reads - before
 }
 
 #[test]
@@ -92,13 +92,13 @@ fn a_confirmed_read_is_mailed() {
 #[test]
 fn a_mailed_read_renews_the_lease_before_it_ends() {
     let (mut net, [key, _]) = ring(Reads::Leased);
-    let (rounds, mut visited) = (owner(&net).read_counts().confirmed, 0);
+    let (rounds, mut visited) = (owner(&net).counters().confirmed_reads, 0);
     for _ in 0..200 {
         net.run(1);
         visited += visits(&mut net, VISITOR, &[key]);
     }
     assert!((180..200).contains(&visited), "{visited} visits");
-    assert_eq!(owner(&net).read_counts().confirmed, rounds);
+    assert_eq!(owner(&net).counters().confirmed_reads, rounds);
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn an_expired_key_does_not_return_by_the_clock_of_the_visitor() {
         core.handle_request(read, Request::get(key), now.shifted(-100));
     });
     assert!(matches!(net.answer(read), Some(Answer::Absent(_))));
-    assert_eq!(owner(&net).read_counts().visited, 1);
+    assert_eq!(owner(&net).counters().visited_reads, 1);
 }
 
 #[test]
@@ -236,7 +236,7 @@ fn a_peer_that_is_shut_out_gets_no_value_in_a_visit() {
             Role::Node,
             &forwarded_read(key, ids::TAG_BATCHED, 0),
         );
-        owner(&net).read_counts().visited
+        owner(&net).counters().visited_reads
     });
     assert_eq!(visited, [0, 1]);
 }

@@ -162,7 +162,7 @@ fn a_local_read_says_where_the_key_lies() {
     let (own, near) = (of_shard(0).unwrap(), of_shard(1).unwrap());
     let now = rig.now;
     let read = |rig: &mut Rig, key: Key| {
-        let mut prepared = rig.owner.prepare(&key);
+        let mut prepared = rig.owner.locate(&key).prepared;
         rig.owner.warm(&mut prepared);
         let located = Located {
             prepared,

@@ -50,7 +50,7 @@ fn answers_wait_in_their_order_for_those_of_other_shards() {
     let mut queue = ApiQueue::default();
     let near = |queue: &mut ApiQueue, byte| {
         let number = start_read(queue, byte);
-        queue.hand(Taker::Core);
+        queue.hand(Taker::OtherShard);
         number
     };
     let (a, b) = (near(&mut queue, 1), near(&mut queue, 2));
@@ -100,7 +100,7 @@ fn an_answer_that_takes_a_while_holds_only_later_ones_back() {
     let mut queue = ApiQueue::default();
     let numbers = [1, 2, 3].map(|byte| {
         let number = start_read(&mut queue, byte);
-        queue.hand(Taker::Core);
+        queue.hand(Taker::OtherShard);
         number
     });
     queue.end(numbers[0], text(b"a"));

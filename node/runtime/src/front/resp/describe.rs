@@ -1,6 +1,6 @@
 //! `COMMAND`, from which clients learn the commands and the places of their keys.
 
-use engine::scan::glob;
+use redis_commands::glob;
 
 use super::commands::{self, Access, COMMANDS, Command};
 use super::server::unknown_part;

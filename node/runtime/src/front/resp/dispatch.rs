@@ -2,7 +2,7 @@
 
 use engine::cluster::format_levels::FormatLevels;
 use proto::cause::Cause;
-use proto::message::level::FormatLevel;
+use proto::message::level::{Format, FormatLevel};
 use redis_commands::args::wrong_count;
 use redis_commands::{reply, table};
 
@@ -89,7 +89,7 @@ impl Turn<'_> {
     }
 
     pub(super) fn lacks_format_5(&self) -> String {
-        match self.core.delta_levels().map(FormatLevels::own) {
+        match self.core.level(Format::Deltas) {
             Some(FormatLevel::Joining) => {
                 "CLUSTERDOWN this node is not a member of a ring yet".into()
             }

@@ -7,10 +7,11 @@ use proto::cause::Cause;
 use proto::key::Key;
 use proto::limits::VALUE_BYTES_MAX;
 use proto::message::{Action, Change, Expiry, FailureCode, Request};
-use redis_commands::program::{CROSS_SLOT, Outcome, Program};
+use redis_commands::program::{Outcome, Program};
 use redis_commands::reply;
 use redis_commands::reply::Shape;
 use redis_commands::simple::{Simple, increment};
+use redis_commands::view::CROSS_SLOT;
 
 use super::commands::Command;
 use super::{Done, Served, Stop, Turn, error, programs};

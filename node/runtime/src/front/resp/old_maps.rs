@@ -1,7 +1,8 @@
 //! Decides whether a command of a Redis Cluster client runs, or tells the client to renew its map.
 
-use engine::owner::{Prepared, whole_number};
+use engine::owner::Prepared;
 use proto::slot::Slot;
+use redis_commands::outcome::whole_number;
 
 use super::Turn;
 use super::commands::{Access, Command};

@@ -81,7 +81,7 @@ impl Turn<'_> {
     /// Whether a program can read wherever a plain read can.
     fn may_query(&self) -> bool {
         self.core.protocol().queries_every_slot()
-            || self.core.levels().own().writes_format() && !self.core.replica().has_partners()
+            || self.core.name_level().writes_format() && !self.core.replica().has_partners()
     }
 
     /// Whether a program can answer a question about a value, so that the value need not travel.

@@ -1,8 +1,8 @@
 //! Commands about the connection and the server.
 
-use engine::owner::whole_number;
-use engine::scan::glob;
 use proto::slot::{SLOTS, Slot};
+use redis_commands::glob;
+use redis_commands::outcome::whole_number;
 use redis_commands::packed::Type;
 use redis_commands::reply;
 

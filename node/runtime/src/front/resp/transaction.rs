@@ -11,8 +11,9 @@ use proto::limits::PROGRAM_BYTES_MAX;
 use proto::message::Request;
 use proto::slot::Slot;
 use redis_commands::bulks::Bulks;
-use redis_commands::program::{CROSS_SLOT, Outcome, Program};
+use redis_commands::program::{Outcome, Program};
 use redis_commands::reply::{self, Shape};
+use redis_commands::view::CROSS_SLOT;
 
 use super::commands::Command;
 use super::keys::{NOT_ATOMIC, common_key};

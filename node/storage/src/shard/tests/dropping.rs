@@ -60,7 +60,7 @@ fn a_delta_without_its_base_is_no_damage_in_a_copy_that_was_dropped() {
         .map(|it| Entry::HardState(it.entry()));
     let starts = |entries: &[Entry<'_>]| {
         let (mut store, now) = (Shard::new(CONFIG).store, Now::at_ms(1));
-        restore(&mut store, &mut 0, SegmentNumber(1), entries, now).unwrap();
+        restore(&mut store, &mut 0, SegmentNumber(1), entries, false, now).unwrap();
         end_replay(&mut store, 0, now).is_ok()
     };
     assert!(starts(&[kept, orphan, void]) && starts(&[without_membership, orphan]));

@@ -74,7 +74,7 @@ pub fn restore(
         replay.orphans.remove(&place);
         // Compaction has to rewrite the value before it frees the segment of the base.
         let origin = Origin::new(Some(place.0), segment);
-        store.put_prepared(store.probe(&record.key), &record_of(&whole), origin, now)?;
+        store.put_probed(store.probe(&record.key), &record_of(&whole), origin, now)?;
     }
     Ok(())
 }

@@ -97,7 +97,7 @@ impl Rig {
             Origin::new(None, self.log.tail.plan.number.0),
         );
         let now = self.now();
-        self.store.put_prepared(probe, record, origin, now).unwrap();
+        self.store.put_probed(probe, record, origin, now).unwrap();
         Ok(lsn)
     }
 

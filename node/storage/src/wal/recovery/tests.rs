@@ -179,7 +179,7 @@ fn origin(entry: &Entry<'_>) -> (u64, u64) {
     let (lsn, segment) = match entry {
         Entry::Record(record) => (record.version.stamp >> 16, record.version.source),
         Entry::DroppedSlot(slot) => (u64::from(slot.number()), 0),
-        Entry::HardState(_) => panic!("no standing was written"),
+        Entry::HardState(_) => panic!("no hard state was written"),
         Entry::Commit(_) => panic!("commit records are not handed on"),
     };
     match entry {

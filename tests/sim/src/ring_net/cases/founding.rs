@@ -29,7 +29,11 @@ impl RingNet {
 
     fn start_blank(&mut self, host: u32, bootstrap: &[u32], expected: usize) {
         self.start(host, bootstrap);
-        self.host(host).ring.expect_bootstrappers(Some(expected));
+        assert!(
+            self.host(host)
+                .ring
+                .set_founding_rule(FoundingRule::Votes(expected))
+        );
     }
 }
 
@@ -83,7 +87,7 @@ fn a_first_host_joins_the_hosts_that_it_remembers_or_starts_at_once() {
         (0..killed).for_each(|host| net.kill(host));
         net.run(seconds(30));
         let mut ring = Ring::new(&net.config(Vec::new()), &name(0), 1, 0, TAG_RING, 0);
-        ring.expect_bootstrappers(None);
+        ring.skip_founding();
         ring.remember_hosts(&[0, 1, 2].map(name), net.time());
         ring.start(net.time());
         net.install(ring);
@@ -127,7 +131,7 @@ fn hosts_restart_their_ring_without_any_bootstrapper() {
     let now = net.time();
     for host in 1..4 {
         net.start_with(host, &[0], |ring| {
-            ring.expect_bootstrappers(None);
+            ring.skip_founding();
             ring.remember_hosts(&[1, 2, 3].map(name), now);
             ring.allow_restart();
         });
