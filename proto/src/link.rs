@@ -46,7 +46,6 @@ use crate::identity::CertIdentity;
 use crate::limits::REASON_BYTES_MAX;
 use crate::message::{Hello, Message, Refuse, RequestId, Role};
 use crate::peer::NodeName;
-use crate::tls::LinkPems;
 use inbox::Inbox;
 use records::{Connection, RECORD_BYTES, Records};
 

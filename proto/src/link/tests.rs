@@ -14,7 +14,7 @@ use crate::copy_rules::CopyRules;
 use crate::frame::PROTOCOL_VERSION;
 use crate::limits::HANDSHAKE_BYTES_MAX;
 use crate::peer::RingParams;
-use crate::tls::TlsSetup;
+use crate::tls::{LinkPems, TlsSetup};
 use authority::{Authority, Wish};
 
 /// The configuration of a node or client of the ring `test`, with a certificate for its name.

@@ -13,9 +13,8 @@ use crate::{address, print};
 
 /// Switch the whole ring to the formats of this version; there is no way back
 ///
-/// Install this version on every host first. The command changes nothing while a host is older or
-/// away, or copies are missing. It ends when all copies are marked as complete. New rings start
-/// upgraded.
+/// The command changes nothing while a host is away, or copies are missing. It ends when all copies
+/// are marked as complete. New rings start upgraded.
 #[derive(Args, Debug)]
 pub(crate) struct Upgrade {
     #[command(flatten)]

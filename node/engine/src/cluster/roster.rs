@@ -170,7 +170,6 @@ impl Roster {
             vitals,
             down: self.down().map(|(host, _)| host.clone()).collect(),
             gone: self.remembered.gone.clone(),
-            ..Report::default()
         }
     }
 

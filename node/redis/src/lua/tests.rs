@@ -10,6 +10,7 @@ use storage::shard::{Shard, ShardConfig};
 use super::*;
 use crate::abort::Abort;
 use crate::budget::Budget;
+use crate::budget::Stopwatch;
 use crate::call;
 
 #[derive(Default)]

@@ -170,12 +170,10 @@ impl NodeStatus {
             proximity: config.has_proximity(),
             minority: config.minority.to_string(),
             reads: config.reads.word(),
- eviction: storage::store::Eviction::word_of(config.eviction.features()),
- ttl_default_s: config.ttl_default.as_secs(),
+            eviction: storage::store::Eviction::word_of(config.eviction.features()),
+            ttl_default_s: config.ttl_default.as_secs(),
             format: reports.iter().map(|shard| shard.format).min().unwrap_or(2),
-            format_advice: reports.iter().all(|shard| shard.awaits_upgrade).then_some(
-                "the ring is not linearizable before format 4: install this version on all \
-                     hosts, then run `chordite upgrade`").or_else(|| reports.iter().all(|shard| shard.lacks_format_5).then_some("the ring has no sets and deltas before format 5: install this version on all hosts, then run `chordite upgrade`")),
+            format_advice: format_advice(reports),
             stabilize_interval_ms: config.stabilize_interval.as_millis(),
             reach_timeout_ms: config.reach_timeout.as_millis(),
             replication: config.replication,
@@ -268,5 +266,16 @@ impl LogStatus {
             compacted_bytes: 0,
             damage: None,
         }
+    }
+}
+
+/// What the ring lacks until it is upgraded.
+fn format_advice(reports: &[ShardReport]) -> Option<&'static str> {
+    if reports.iter().all(|shard| shard.awaits_upgrade) {
+        Some("the ring is not linearizable before format 4: run `chordite upgrade`")
+    } else if reports.iter().all(|shard| shard.lacks_format_5) {
+        Some("the ring has no sets and deltas before format 5: run `chordite upgrade`")
+    } else {
+        None
     }
 }

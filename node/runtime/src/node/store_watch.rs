@@ -134,14 +134,14 @@ pub(super) fn is_in_sync(shard: &ShardReport) -> bool {
 
 fn vitals(Current { config, identity }: &Current, is_full: bool) -> Vitals {
     let for_clients = identity.clients.iter().map(|it| it.expiry.end());
-    let mut vitals = Vitals::default();
-    vitals.replication = config.replication;
-    vitals.memory_max = config.memory_max;
-    vitals.is_full = is_full;
-    vitals.certificate_end_s = for_clients
-        .fold(identity.expiry.end(), Duration::min)
-        .as_secs();
-    vitals
+    let end = for_clients.fold(identity.expiry.end(), Duration::min);
+    Vitals {
+        replication: config.replication,
+        memory_max: config.memory_max,
+        is_full,
+        certificate_end_s: end.as_secs(),
+        ..Vitals::default()
+    }
 }
 
 const LOOK_PAUSE: Duration = Duration::from_secs(2);

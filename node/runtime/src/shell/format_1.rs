@@ -8,7 +8,7 @@ use super::Shell;
 
 /// `None` while the node knows no ring. A migration leads to format 2, and only an upgrade leads on from there.
 pub(crate) fn may_exist(shell: &Shell) -> Option<bool> {
-    match shell.look(|core| core.name_level()) {
+    match shell.look(engine::core::Core::name_level) {
         FormatLevel::Joining => None,
         FormatLevel::Founding | FormatLevel::New => Some(false),
         FormatLevel::Compatible => Some(true),

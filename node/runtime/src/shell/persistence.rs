@@ -5,7 +5,6 @@ use std::rc::Rc;
 use std::{io, mem};
 
 use data::{manifest, set_aside};
-use engine::cluster::format_levels::FormatLevels;
 use engine::core::Core;
 use proto::message::level::{Format, FormatLevel};
 use storage::wal::disk::{DiskDone, DiskJob, DiskOp};

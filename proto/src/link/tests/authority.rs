@@ -6,10 +6,10 @@ use rcgen::{
     BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType,
 };
 
-use super::super::LinkPems;
 use crate::identity;
 use crate::message::Role;
 use crate::peer::NodeName;
+use crate::tls::LinkPems;
 
 pub(crate) struct Authority {
     issuer: Issuer<'static, KeyPair>,

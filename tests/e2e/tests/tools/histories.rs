@@ -208,7 +208,7 @@ fn nodes(hosts: &Hosts) -> [Node; 3] {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Promise {
-    /// The releases have known faults in a connection's order (docs/UPGRADING.md).
+    /// 0.4.0 has known faults in a connection's order.
     Linearizable,
     /// The calls of each connection also keep their order.
     Ordered,

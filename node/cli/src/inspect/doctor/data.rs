@@ -47,7 +47,7 @@ fn format(config: &Config, dir: &Path) -> Option<Finding> {
         Finding::warn(
             "format",
             "the ring has minority = refuse, but is not linearizable before format 4".to_owned(),
-            "install this version on all hosts, then run `chordite upgrade`",
+            "run `chordite upgrade`",
         )
     })
 }
@@ -58,7 +58,7 @@ fn format_5(config: &Config, dir: &Path) -> Option<Finding> {
         Finding::warn(
             "format",
             "before format 5, the ring has no sets, deltas or databases from 16 on".to_owned(),
-            "install this version on all hosts, then run `chordite upgrade`",
+            "run `chordite upgrade`",
         )
     })
 }

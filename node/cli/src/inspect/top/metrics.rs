@@ -34,7 +34,7 @@ impl Metrics {
             match sample.name {
                 "chordite_start_time_seconds" => metrics.start_s = sample.value,
                 "chordite_certificate_expiry_seconds" => {
-                    metrics.certificate_end_s = Some(sample.value)
+                    metrics.certificate_end_s = Some(sample.value);
                 }
                 "chordite_request_duration_seconds_bucket" => {
                     let limit = sample.label("le").and_then(|limit| limit.parse().ok());

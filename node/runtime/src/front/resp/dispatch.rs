@@ -1,6 +1,5 @@
 //! Finds a command, checks that the client may run it here and now, and starts it.
 
-use engine::cluster::format_levels::FormatLevels;
 use proto::cause::Cause;
 use proto::message::level::{Format, FormatLevel};
 use redis_commands::args::wrong_count;
