@@ -49,8 +49,7 @@ pub use asks::Purpose;
 pub use bounds::ARCS_MAX;
 pub use essence::Essence;
 pub use fingers::FingerTable;
-pub use founding::{FoundingRule, Waiting};
-pub use founding::{Joiners, Seconding};
+pub use founding::{FoundingRule, Joiners, Seconding, Waiting};
 pub use member::{Chord, MemberSnapshot, Pointers};
 pub use misbehaviour::Misbehaviour;
 pub use ring::Ring;
@@ -70,8 +69,7 @@ pub struct ChordConfig {
     pub finger_bits: u8,
     /// How often members stabilise and refresh their fingers.
     pub pace: Pace,
-    /// The nodes to join through. With an empty list the node starts a new ring. A node that is
-    /// itself in the list starts one if it finds none.
+    /// The nodes to join through. [`Ring::start`] says when a host founds a ring instead.
     pub bootstrap: Vec<NodeName>,
     /// This host's port for clients of Redis Cluster, which other hosts tell them; 0 if there is
     /// none.

@@ -2,7 +2,7 @@
 //! interval. HistogramLogAnalyzer and the Python and Java tools read it.
 //!
 //! The histogram of all requests has no tag, because the tools show only lines without a tag unless
-//! they are asked for others. The tag of the other lines names a kind of request or of time. If
+//! they are asked for others. docs/GENERATOR.md lists the tags of the other lines. If
 //! some requests of a line had no answer, the next line has these alone, tagged `unanswered` or
 //! `TAG-unanswered`.
 //!
@@ -80,7 +80,7 @@ impl<W: Write> HistogramLog<W> {
         self.out.write_all(&text[line..])
     }
 
-    /// Appends the line of all these requests, and that of those without an answer.
+    /// Appends a line with all these requests, and a second one with those that had no answer, if any.
     pub fn append_latencies(
         &mut self,
         tag: Option<&str>,

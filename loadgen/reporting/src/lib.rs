@@ -419,12 +419,13 @@ pub struct ChurnEvent {
     /// The name of the node.
     pub node: String,
     /// `kill`, `stop`, `leave` or `pause`, then `start` or `resume`, then `ready`. A new node has
-    /// only `join` and `ready`. `retired` says that the ring no longer waits for a node.
+    /// only `join` and `ready`. `retired` says that the ring no longer waits for a node. A partition
+    /// has `isolate`, `cut link` or `cut direction`, and then `heal`.
     pub what: String,
 }
 
 impl ChurnEvent {
-    /// Whether the node ended, and did not come back.
+    /// Whether this event takes the node away: `kill`, `stop`, `leave` or `pause`.
     #[must_use]
     pub fn is_end(&self) -> bool {
         matches!(self.what.as_str(), "kill" | "stop" | "leave" | "pause")

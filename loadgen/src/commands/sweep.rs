@@ -17,9 +17,8 @@ use reporting::verdict::Verdict;
 use super::churn;
 use super::cli::sweep::SweepArgs;
 use super::cli::{ChurnArgs, Nodes};
-use super::fleet::BACK_MAX;
-use super::fleet::Stopped;
 use super::fleet::dev_ring::DevRing;
+use super::fleet::{BACK_MAX, Stopped};
 use super::run;
 use super::series::{Conclusion, Series};
 

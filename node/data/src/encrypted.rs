@@ -1,7 +1,7 @@
 //! Streams in the age format, with bounds on the memory and the time that a damaged file costs.
 //!
-//! The streams of the age library are generic and wipe their buffers byte by byte. These wrappers
-//! are not generic, so that this work is compiled here, with optimisation.
+//! The streams of the age library are generic and wipe their buffers byte by byte. [`Writer`] and
+//! [`decrypt`] are not generic, so that this work is compiled here, with optimisation.
 
 use std::io::{self, BufRead, ErrorKind, Read, Write};
 
@@ -47,8 +47,8 @@ pub fn decrypt<'a>(
     ))
 }
 
-/// Fails at an overlong line, because age keeps a whole line of armor in memory. In binary
-/// ciphertext, one byte of 256 is a line feed.
+/// Fails at an overlong line, because age keeps a whole line of armor in memory. Binary
+/// ciphertext passes, because about one byte in 256 is a line feed.
 struct ShortLines<R> {
     input: R,
     line_bytes: usize,
@@ -66,7 +66,8 @@ impl<R: Read> Read for ShortLines<R> {
     }
 }
 
-/// Gives the whole header as one line. Age parses it again after each line, in quadratic time.
+/// Gives the whole header as one line. Otherwise age would parse it again after each line, in
+/// quadratic time.
 struct WholeHeader<R>(R);
 
 impl<R: Read> Read for WholeHeader<R> {

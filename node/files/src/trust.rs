@@ -16,8 +16,7 @@ use proto::identity::{self, IdentityError};
 use proto::link::LinkConfig;
 use proto::message::{Hello, Role};
 use proto::server_tls::ServerTls;
-use proto::tls::LinkPems;
-use proto::tls::Revoked;
+use proto::tls::{LinkPems, Revoked};
 use thiserror::Error;
 
 use crate::ca;

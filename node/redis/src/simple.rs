@@ -12,10 +12,10 @@ pub enum Simple<'a> {
     Read(Shape),
     /// A change, and the form of its reply.
     Change(Change<&'a [u8]>, Shape),
-    /// The same if the key has a string that equals the word with this index. A change has only one operand, so a
-    /// gateway sends this command as a program.
+    /// A change that applies only if the key's string equals the word with this index. A change has only one
+    /// operand, so a gateway sends this command as a program.
     IfEqual(usize, Change<&'a [u8]>, Shape),
-    /// The [`increment`] by a number that is no word of the command.
+    /// The [`increment`] by a computed number, as for DECRBY, whose digits are not in the command.
     Add(i64),
 }
 
@@ -144,7 +144,7 @@ pub(super) fn expire_if<'a>(condition: Condition, expiry: Expiry) -> Parsed<'a> 
     ))
 }
 
-/// Changes the expiry. Unlike in SET, a time in the past is allowed, and deletes the value.
+/// Changes the expiry. Unlike in SET, a time of zero or less is allowed, and deletes the value.
 pub(super) fn expire<'a>(
     args: Args<'a>,
     unit_ms: i64,
@@ -174,7 +174,7 @@ pub(super) fn expire<'a>(
         (_, _, true, true) => {
             return Err("ERR GT and LT options at the same time are not compatible".into());
         }
-        // A value that does not expire never expires earlier.
+        // GT needs no case for XX, because it fails for a value that does not expire.
         (_, _, true, _) => Condition::ExpiresEarlier,
         (_, true, _, true) => Condition::HasLaterExpiry,
         (_, _, _, true) => Condition::ExpiresLater,

@@ -24,6 +24,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use proto::membership::Term;
+use proto::message::copies::CopyInfo;
 use proto::message::group::{Holding, OwnerTerm};
 use proto::peer::NodeName;
 use proto::planted::{self, Bug, Shortcut};
@@ -42,7 +43,6 @@ use crate::repair::{Mirroring, Repair};
 use crate::rules::Protocol;
 use crate::rules::known::{Criteria, Verdict};
 use crate::rules::ranked::Choice;
-use proto::message::copies::CopyInfo;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Leadership {

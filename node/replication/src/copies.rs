@@ -11,8 +11,7 @@
 //! A record has *ended* when its `end_ms` has passed. Each host removes such records at its own time, so comparisons
 //! leave them out.
 
-use proto::key::Key;
-use proto::key::KeyRange;
+use proto::key::{Key, KeyRange};
 use proto::membership::HardState;
 use proto::rank::Rank;
 use proto::slot::{Slot, SlotSet};

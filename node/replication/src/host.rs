@@ -25,6 +25,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::message::copies::{ExchangeId, Request};
 use proto::peer::NodeName;
 use proto::rank::Rank;
 use proto::slot::Slot;
@@ -48,7 +49,6 @@ use crate::rounds::promises::Promises;
 use crate::rules::{Protocol, Rules};
 use crate::stream::outbox::Outbox;
 use crate::unhashed::Unhashed;
-use proto::message::copies::{ExchangeId, Request};
 
 /// This host, as one shard knows it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

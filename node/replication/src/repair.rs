@@ -20,6 +20,7 @@ pub(crate) mod session;
 use std::time::Duration;
 
 use proto::message::copies::Copied;
+use proto::message::copies::{ExchangeId, Request, Response};
 use proto::message::group::OwnerTerm;
 use proto::peer::NodeName;
 use proto::planted::{self, Bug, Shortcut};
@@ -34,7 +35,6 @@ use crate::host::context::Context;
 use crate::host::scheduler::Work;
 use crate::rules::Protocol;
 use crate::unhashed::Unhashed;
-use proto::message::copies::{ExchangeId, Request, Response};
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Repair {

@@ -27,6 +27,7 @@ use proto::chord::Joiners;
 use proto::copy_rules::Zone;
 use proto::doubt::DoubtRules;
 use proto::message::ReplyTo;
+use proto::message::copies::{ExchangeId, Request, Response};
 use proto::peer::{NodeName, RingParams};
 use proto::planted::{self, Bug};
 use proto::rank::Rank;
@@ -49,7 +50,6 @@ use crate::slot::table::Slots;
 use crate::slot::{Loss, SlotState};
 use crate::stream::queue::Delivery;
 use crate::stream::receipts::Receipts;
-use proto::message::copies::{ExchangeId, Request, Response};
 
 /// The copies of a shard's slots.
 ///

@@ -19,8 +19,7 @@ use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
 use proto::membership::Term;
-use proto::message::round::Probes;
-use proto::message::round::{RoundAnswer, RoundProbe};
+use proto::message::round::{Probes, RoundAnswer, RoundProbe};
 use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
 

@@ -25,6 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::message::ReplyTo;
+use proto::message::copies::Request;
 use proto::peer::NodeName;
 use proto::planted::{self, Bug, Shortcut};
 use proto::slot::Slot;
@@ -46,7 +47,6 @@ use crate::stream::Stream;
 use crate::stream::priming::Priming;
 use crate::stream::queue::Delivery;
 use crate::unhashed::Unhashed;
-use proto::message::copies::Request;
 
 /// This host's part in one slot.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]

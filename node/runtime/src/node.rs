@@ -97,7 +97,7 @@ pub(crate) struct Node {
     /// The shards whose threads stand still.
     still_shards: watch::Sender<Vec<usize>>,
     /// The contents of `peers.json`. The lock is held while the file is written.
-    stored_peers: Arc<tokio::sync::Mutex<Remembered>>,
+    stored_roster: Arc<tokio::sync::Mutex<Remembered>>,
     /// The tombstones that were dropped while a copy may have lacked them.
     risky_drops: AtomicU64,
 }
@@ -241,7 +241,7 @@ impl Node {
             other_mode,
             pulses,
             still_shards: watch::Sender::default(),
-            stored_peers: Arc::default(),
+            stored_roster: Arc::default(),
             risky_drops: AtomicU64::new(0),
         });
         Ok(Started {

@@ -30,8 +30,7 @@ mod tests;
 mod tombstone_times;
 mod wheel;
 
-use proto::key::KeyRange;
-use proto::key::{KEY_BYTES, Key};
+use proto::key::{KEY_BYTES, Key, KeyRange};
 use proto::limits::LONG_VALUE_BYTES_MAX;
 use proto::message::scan::Tally;
 use proto::planted::{self, Bug};

@@ -2,8 +2,8 @@
 //! file of a FUSE server that paces the writes. Reads are not slowed.
 //!
 //! The simpler ways measure something else. The throttle of a cgroup passes a burst and then stalls,
-//! and misses the journal of ext4. In a folder directly on FUSE, the kernel makes the writes to one
-//! file in turn.
+//! and misses the journal of ext4. In a folder directly on FUSE, the kernel serialises the
+//! writes to a file.
 
 mod device;
 mod model;
@@ -68,7 +68,8 @@ impl Volume {
         Self::mount(model, &dir).unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// An empty volume at `dir`, which it creates. Files whose names begin like it appear beside it.
+    /// An empty volume at `dir`, which it creates. Its `.device` file and the output of its guard
+    /// appear beside it.
     pub fn mount(model: Model, dir: &Path) -> Result<Self, String> {
         let failed = |error| format!("{}: {error}", dir.display());
         let dir = fs::create_dir_all(dir).and_then(|()| dir.canonicalize());
@@ -126,7 +127,7 @@ impl Drop for Volume {
     }
 }
 
-/// Starts a process that unmounts the volume if this program is killed, and its server with it.
+/// Starts a process that unmounts the volume if this program, which is also its FUSE server, is killed.
 ///
 /// A thread of this program that waits for the volume would then never end, nor close its pipes. So
 /// the guard takes the signal of a parent's death, and first aborts the connection with `-f`.

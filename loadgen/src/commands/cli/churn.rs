@@ -15,8 +15,7 @@ use super::ring::{self, Host};
 use super::{LoadArgs, RunArgs, TargetProtocol};
 use crate::commands::churn::partitions::{self, Partition, Partitions};
 use crate::commands::churn::{Agenda, Course, Habits, Promise, script};
-use crate::commands::fleet::End;
-use crate::commands::fleet::Remote;
+use crate::commands::fleet::{End, Remote};
 
 #[derive(Debug, Args)]
 pub(crate) struct ChurnArgs {

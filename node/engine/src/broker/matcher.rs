@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use proto::message::{Failed, FailureCode};
+use redis_commands::glob;
 use redis_commands::outcome::invalid;
 
 use crate::request::failure;
-use redis_commands::glob;
 
 #[derive(Debug, Default)]
 pub(super) struct Matcher {

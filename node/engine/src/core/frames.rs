@@ -13,6 +13,7 @@ use std::convert::Infallible;
 use proto::chord::Misbehaviour;
 use proto::codec::{self, kind};
 use proto::frame::{Frame, Header, RELAYED};
+use proto::message::level::Format;
 use proto::message::{Message, ReplyTo, Request, Role};
 use proto::peer::NodeName;
 use proto::slot::Slot;
@@ -25,7 +26,6 @@ use super::inbound::{self, Home};
 use super::mail::Mail;
 use crate::ids::Origin;
 use crate::request::AHEAD_MAX;
-use proto::message::level::Format;
 
 /// A message that its sender may not send (the peer's fault).
 #[derive(Debug, Error)]

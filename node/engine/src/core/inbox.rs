@@ -3,6 +3,7 @@
 use proto::codec;
 use proto::frame::Header;
 use proto::message::copies::Response;
+use proto::message::level::Format;
 use proto::message::{FailureCode, Message, ReplyTo, Request};
 use proto::time::Now;
 
@@ -14,7 +15,6 @@ use super::mail::{Mail, Parcel};
 use crate::owner::admission::Refusal;
 use crate::request::{Asker, Taker, Terms};
 use crate::values::Values;
-use proto::message::level::Format;
 
 impl Core {
     /// Handles the mail of another shard's turn.

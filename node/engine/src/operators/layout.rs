@@ -21,7 +21,7 @@ pub struct Layout<'a> {
     pub successors: usize,
 }
 
-/// Slots that follow each other, and have the same hosts.
+/// The hosts of consecutive slots that one member owns.
 #[derive(Debug)]
 pub struct Group<'a> {
     /// The first of the slots.
@@ -52,7 +52,7 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// Divides all slots by their hosts, in the order of the slots.
+    /// Divides all slots by the member that owns them, in the order of the slots.
     #[must_use]
     pub fn groups(&self) -> Vec<Group<'a>> {
         let owner = |slot: &Slot| self.members.range(slot.position().high()..).next();

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use proto::chord::Joiners;
 use proto::codec::request_batch;
 use proto::frame::Header;
+use proto::message::level::Format;
 use proto::message::level::FormatLevel;
 use proto::message::peers::Rumour;
 use proto::message::scan::{Page, Scan};
@@ -19,7 +20,6 @@ use super::effect::{Demand, RoomEvent};
 use crate::cluster::clock::Verdict;
 use crate::request::{Asker, Terms, Ticket};
 use crate::values::{Answers, Span, Values, give_room};
-use proto::message::level::Format;
 
 /// All that a shard has for another one at the end of a turn.
 #[derive(Debug, Default)]

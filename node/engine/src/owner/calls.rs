@@ -13,8 +13,7 @@ use redis_commands::runner::{Absence, Runner};
 use redis_commands::view::{Indexes, Used, View};
 
 use super::eviction::RECORD_BYTES;
-use super::replies::Asked;
-use super::replies::Until;
+use super::replies::{Asked, Until};
 use super::txn::{Trace, Txn};
 use super::{Owner, WATCH_TIME};
 use crate::broker::{HUB, needs_confirmation};

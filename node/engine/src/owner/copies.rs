@@ -10,11 +10,9 @@ use proto::copy_rules::Zone;
 
 use proto::key::Key;
 use proto::message::ReplyTo;
-use proto::message::copies::Copied;
-use proto::message::copies::{ExchangeId, Request, Response};
+use proto::message::copies::{Copied, ExchangeId, Request, Response};
 use proto::message::level::FormatLevel;
-use proto::message::round::{Confirmed, Probes};
-use proto::message::round::{RoundAnswer, RoundProbe};
+use proto::message::round::{Confirmed, Probes, RoundAnswer, RoundProbe};
 use proto::message::stream::Span;
 use proto::peer::NodeName;
 use proto::slot::Slot;

@@ -9,8 +9,7 @@ use storage::shard::{Shard, ShardConfig};
 
 use super::*;
 use crate::abort::Abort;
-use crate::budget::Budget;
-use crate::budget::Stopwatch;
+use crate::budget::{Budget, Stopwatch};
 use crate::call;
 
 #[derive(Default)]

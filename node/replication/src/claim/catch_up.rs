@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use proto::membership::Term;
 use proto::message::ReplyTo;
+use proto::message::copies::{ExchangeId, Request, Response};
 use proto::message::group::Progress;
 use proto::peer::NodeName;
 
 use crate::host::Host;
 use crate::host::context::Context;
 use crate::unhashed::Unhashed;
-use proto::message::copies::{ExchangeId, Request, Response};
 
 /// The side of the named host.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

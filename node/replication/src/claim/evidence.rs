@@ -12,13 +12,13 @@
 use std::collections::BTreeSet;
 
 use proto::membership::Membership;
+use proto::message::copies::CopyInfo;
 use proto::message::group::Holding;
 use proto::peer::NodeName;
 use proto::rank::{Rank, RankState};
 
 use crate::rules::known::{Criteria, Verdict, Votes};
 use crate::rules::ranked::{self, Choice};
-use proto::message::copies::CopyInfo;
 
 /// The answers to one claim, the claimant's own among them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]

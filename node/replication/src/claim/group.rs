@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::membership::{GROUP_HOSTS_MAX, Membership, Term};
+use proto::message::copies::Request;
 use proto::message::group::CopyState;
 use proto::peer::NodeName;
 use proto::planted::{self, Bug, Shortcut};
@@ -29,7 +30,6 @@ use crate::host::context::Context;
 use crate::repair::{Repair, floors};
 use crate::rules::known::Verdict;
 use crate::unhashed::Unhashed;
-use proto::message::copies::Request;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Group {

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use proto::membership::{GROUP_HOSTS_MAX, HardState, Membership, Term};
 use proto::message::ReplyTo;
+use proto::message::copies::{ExchangeId, Request, Response};
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 use proto::rank::{Rank, RankState};
@@ -30,7 +31,6 @@ use crate::rules::Protocol;
 use crate::rules::ranked::{self, Tip};
 use crate::stream::Stream;
 use crate::stream::outbox::intern;
-use proto::message::copies::{ExchangeId, Request, Response};
 
 /// All that a step of one slot may read and change besides the slot's machines.
 pub(crate) struct Context<'a> {

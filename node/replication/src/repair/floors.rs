@@ -10,6 +10,7 @@
 //! host's floor to the own ones.
 
 use proto::message::ReplyTo;
+use proto::message::copies::Response;
 use proto::message::copies::{Copied, Entry};
 use proto::version::Version;
 use storage::store::Eviction;
@@ -18,7 +19,6 @@ use storage::store::record::Record;
 
 use super::records::LONG_AGO_MS;
 use crate::host::context::Context;
-use proto::message::copies::Response;
 
 /// Sends the floor of this host's copy. Call this before `Held` or `Listed`, which the receiver judges by that floor.
 pub(crate) fn tell(to: ReplyTo, cx: &mut Context<'_>) {

@@ -4,8 +4,8 @@
 //! the asking host's time, are left out of all lists, so that it does not matter when a host removes them. An *entry*
 //! describes a record without its value, and a *page* has all entries of a range of keys.
 
-use proto::key::KeyRange;
-use proto::key::{KEY_BYTES, Key};
+use proto::key::{KEY_BYTES, Key, KeyRange};
+use proto::message::copies::Response;
 use proto::message::copies::{Copied, Entry};
 use proto::planted::{self, Bug};
 use proto::slot::Slot;
@@ -18,7 +18,6 @@ use storage::store::record::{Record, is_expired};
 
 use crate::copies::Copies;
 use crate::host::window::MESSAGE_RECORD_BYTES_MAX;
-use proto::message::copies::Response;
 
 /// The first page of a range, in the order of the keys, and the key up to which it is complete. `None` is the end of
 /// the slot. Among many ended or flushed records, a page ends early and may be empty.

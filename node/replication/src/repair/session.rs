@@ -17,6 +17,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use proto::key::Key;
+use proto::message::copies::{Authority, Request, Response};
 use proto::message::copies::{Copied, Entry};
 use proto::message::group::OwnerTerm;
 use proto::peer::NodeName;
@@ -30,7 +31,6 @@ use crate::host::Host;
 use crate::host::context::Context;
 use crate::rules::ranked;
 use crate::unhashed::Unhashed;
-use proto::message::copies::{Authority, Request, Response};
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct SyncSession {

@@ -12,12 +12,14 @@ use std::ops::Range;
 use std::slice;
 
 use proto::message::ReplyTo;
+use proto::message::copies::{Authority, Response};
 use proto::message::stream::{Ack, Span, Streamed};
 use proto::peer::NodeName;
 use proto::rank::Rank;
 use proto::slot::Slot;
 use proto::time::Now;
 use storage::store::Probe;
+use storage::store::copied::unstreamed;
 use storage::store::record::Record;
 use storage::wal::names::Lsn;
 
@@ -26,8 +28,6 @@ use crate::copies::Copies;
 use crate::output::about_slot;
 use crate::slot::follower::Requester;
 use crate::stream::route::PeerId;
-use proto::message::copies::{Authority, Response};
-use storage::store::copied::unstreamed;
 
 /// A record of a stream, the rank that its sender expects before it, and the hash by which the store finds its key. The
 /// rank is `None` in a ring without ranks.

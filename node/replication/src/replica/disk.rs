@@ -13,6 +13,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use proto::message::copies::Request;
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
@@ -23,7 +24,6 @@ use crate::copies::Copies;
 use crate::host::Host;
 use crate::host::hang::DiskState;
 use crate::host::reach::RECHECK_PAUSE;
-use proto::message::copies::Request;
 
 impl Replica {
     /// The time without progress after which a disk hangs.

@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use proto::message::ReplyTo;
-use proto::message::round::{Confirmed, Probes};
-use proto::message::round::{RoundAnswer, RoundProbe};
+use proto::message::copies::Response;
+use proto::message::round::{Confirmed, Probes, RoundAnswer, RoundProbe};
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
@@ -22,7 +22,6 @@ use crate::copies::Copies;
 use crate::output::about_slot;
 use crate::rounds::Question;
 use crate::stream::route::PeerId;
-use proto::message::copies::Response;
 
 impl Replica {
     /// Makes promises to the owners that ask for them, and reads from leases if it `uses_leases`. Call

@@ -8,6 +8,7 @@ use proto::chord::{OwnMember, RoutingView};
 use proto::key::Key;
 use proto::membership::{HardState, Membership, Term};
 use proto::message::RequestId;
+use proto::message::copies::{Authority, CopyInfo};
 use proto::message::group::OwnerTerm;
 use proto::peer::Peer;
 use proto::version::Version;
@@ -20,7 +21,6 @@ use storage::wal::settings::{LogConfig, SEGMENT_BYTES_MIN, SyncPolicy};
 use super::*;
 use crate::host::reach::TIMER_PAUSE;
 use crate::repair::session::Stage;
-use proto::message::copies::{Authority, CopyInfo};
 
 /// A host with a copy of one slot.
 struct TestHost {

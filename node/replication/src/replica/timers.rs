@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use proto::message::copies::Request;
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
@@ -19,7 +20,6 @@ use crate::claim::evidence::Evidence;
 use crate::copies::Copies;
 use crate::host::reach::{RECHECK_PAUSE, TIMER_PAUSE};
 use crate::slot::{Loss, SlotState};
-use proto::message::copies::Request;
 
 impl Replica {
     /// Call this at the time given by [`Replica::poll_timeout`]. Returns the hosts that have missed a

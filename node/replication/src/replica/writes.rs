@@ -8,6 +8,7 @@
 //! missed before the next release, or it would count as stored.
 
 use proto::key::Key;
+use proto::message::copies::{Authority, Request};
 use proto::message::stream::Ack;
 use proto::peer::NodeName;
 use proto::slot::Slot;
@@ -21,7 +22,6 @@ use crate::copies::Copies;
 use crate::slot::Loss;
 use crate::stream::queue::Delivery;
 use crate::stream::route::Peers;
-use proto::message::copies::{Authority, Request};
 
 impl Replica {
     /// Whether a host that gets the writes of a slot has too many bytes left to acknowledge. A host that has made no

@@ -13,6 +13,7 @@ use proto::id::Id;
 use proto::membership::{Membership, Term};
 use proto::message::ReplyTo;
 use proto::message::copies::Copied;
+use proto::message::copies::{CopyInfo, Request, Response};
 use proto::message::group::{CopyState, Holding};
 use proto::peer::{NodeName, Peer};
 use proto::planted::{self, Bug, Shortcut};
@@ -31,7 +32,6 @@ use crate::output::Output;
 use crate::repair::{floors, mirror};
 use crate::rules::ranked::{self, Tip};
 use crate::unhashed::Unhashed;
-use proto::message::copies::{CopyInfo, Request, Response};
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Follower {

@@ -14,6 +14,7 @@ use proto::id::Id;
 use proto::membership::Term;
 use proto::message::ReplyTo;
 use proto::message::copies::Copied;
+use proto::message::copies::{Authority, CopyInfo, Request, Response};
 use proto::message::group::{Holding, OwnerTerm, Progress};
 use proto::peer::{NodeName, Peer};
 use proto::planted::{self, Bug};
@@ -28,7 +29,6 @@ use crate::host::context::Context;
 use crate::host::hang::DiskState;
 use crate::host::reach::RETRY;
 use crate::repair::{floors, mirror, records};
-use proto::message::copies::{Authority, CopyInfo, Request, Response};
 
 impl SlotState {
     pub(crate) fn handle_request(

@@ -9,6 +9,7 @@
 //! full, hangs or is on probation. A *detour* is the next host on the way to an owner
 //! (`node/replication/src/fallback.rs`).
 
+use proto::message::copies::{CopyInfo, ExchangeId, Request, Response};
 use proto::message::group::Progress;
 use proto::peer::NodeName;
 use proto::planted::{self, Bug, Shortcut};
@@ -20,7 +21,6 @@ use super::SlotState;
 use crate::claim::group::Group;
 use crate::host::context::Context;
 use crate::host::reach::RETRY;
-use proto::message::copies::{CopyInfo, ExchangeId, Request, Response};
 
 impl SlotState {
     pub(crate) fn handle_response(

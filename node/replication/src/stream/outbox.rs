@@ -7,13 +7,13 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use proto::message::ReplyTo;
+use proto::message::copies::Response;
 use storage::wal::names::Lsn;
 
 use super::route::{Route, WriteQuorum};
 use super::senders::Senders;
 use crate::output::Output;
 use crate::unhashed::Unhashed;
-use proto::message::copies::Response;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Outbox {

@@ -14,17 +14,17 @@ use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
 use proto::codec::AppendFrame;
+use proto::message::copies::{Authority, Request};
 use proto::message::stream::{Ack, Streamed};
 use proto::peer::NodeName;
 use proto::rank::Rank;
 use proto::slot::Slot;
 use storage::store::copied::copy_of;
+use storage::store::copied::unstreamed;
 
 use super::route::{PeerId, Route};
 use super::stagger::Stagger;
 use crate::output::Output;
-use proto::message::copies::{Authority, Request};
-use storage::store::copied::unstreamed;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Senders {

@@ -26,7 +26,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::conditions::{Conditions, exactly};
 use super::places::Place;
-use super::room::{self, Kind, Lease};
+use super::room::{self, Kind, Share};
 use super::{Query, Refusal, bad, is_on, name_in, parse_key, watch};
 use crate::limits::{
     ADMIN_DEADLINE, ADMIN_PEER_DEADLINE, HTTP_CALLS_MAX, PLACE_PAUSE, UPLOAD_BYTES_PER_S_MIN,
@@ -184,7 +184,7 @@ async fn receive(
     place: &Arc<Place>,
     mut body: Body,
     value_max: u32,
-) -> Result<(Vec<u8>, Option<Lease>), Refusal> {
+) -> Result<(Vec<u8>, Option<Share>), Refusal> {
     let too_long = || {
         let why = format!("a value has at most {value_max} bytes (`value_max`)");
         Refusal(StatusCode::PAYLOAD_TOO_LARGE, why)
@@ -200,7 +200,7 @@ async fn receive(
         return Err(too_long());
     }
     let announced = body.size_hint().exact().map(|it| it as usize);
-    let (mut start, mut value, mut lease) = (Instant::now(), Vec::new(), None);
+    let (mut start, mut value, mut share) = (Instant::now(), Vec::new(), None);
     place.await_step();
     while value.len() <= bytes_max {
         let earned = time_earned(value.len()).min(start.elapsed());
@@ -217,22 +217,22 @@ async fn receive(
         } else {
             bytes_max
         });
-        if let (None, Some(_), Some(kind)) = (&lease, Kind::of(value.len()), Kind::of(length)) {
+        if let (None, Some(_), Some(kind)) = (&share, Kind::of(value.len()), Kind::of(length)) {
             place.note_busy();
             // The shard copies the value.
             let taken = room::take(Arc::clone(place), kind, 2 * length).await?;
-            lease.insert(taken).await_client(true);
+            share.insert(taken).set_waits_for_client(true);
             value.reserve_exact(announced.unwrap_or(0).saturating_sub(value.len()));
             start = Instant::now();
             place.await_step();
         }
     }
     place.note_busy();
-    lease.iter().for_each(|it| it.await_client(false));
+    share.iter().for_each(|it| it.set_waits_for_client(false));
     if value.len() > value_max as usize {
         return Err(too_long());
     }
-    Ok((value, lease))
+    Ok((value, share))
 }
 
 /// Applies a change if the conditions hold. An owner checks a single version. If it reports another

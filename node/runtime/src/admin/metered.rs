@@ -20,7 +20,7 @@ use tokio_rustls::server::TlsStream;
 
 use super::Refusal;
 use super::places::Place;
-use super::room::{self, Kind, Lease};
+use super::room::{self, Kind, Share};
 use crate::io::socket::STALLED;
 use crate::limits::{API_USER_TIMEOUT, HTTP_READ_PAUSE_MAX, time_earned};
 
@@ -28,9 +28,9 @@ pub(super) struct Metered<'a, S> {
     stream: &'a mut S,
     place: &'a Arc<Place>,
     head: &'a HeadMeter,
-    waiting: Option<BoxFuture<'static, Result<Lease, Refusal>>>,
+    waiting: Option<BoxFuture<'static, Result<Share, Refusal>>>,
     /// The room for a long head. The buffer does not shrink, so the connection ends after the answer.
-    lease: Option<Lease>,
+    share: Option<Share>,
     /// When the slowest allowed client has read all that was sent, and the extra time that the kernel gives it.
     read_by: Instant,
     granted: Duration,
@@ -84,19 +84,19 @@ impl<'a, S: Stream> Metered<'a, S> {
             place,
             head,
             waiting: None,
-            lease: None,
+            share: None,
             read_by: Instant::now(),
             granted: Duration::ZERO,
         }
     }
 
     fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.lease.is_none() && is_long(self.head.0.load(Relaxed)) {
+        if self.share.is_none() && is_long(self.head.0.load(Relaxed)) {
             let take = || room::take(Arc::clone(self.place), Kind::Head, LONG_HEAD_BYTES).boxed();
             let taken = ready!(self.waiting.get_or_insert_with(take).poll_unpin(cx));
             self.waiting = None;
-            let lease = taken.map_err(|_| io::ErrorKind::OutOfMemory)?;
-            self.lease.insert(lease).await_client(true);
+            let share = taken.map_err(|_| io::ErrorKind::OutOfMemory)?;
+            self.share.insert(share).set_waits_for_client(true);
         }
         Poll::Ready(Ok(()))
     }

@@ -43,7 +43,7 @@ pub(super) struct Room {
 }
 
 /// A part of a room; dropping it gives the part back.
-pub(super) struct Lease {
+pub(super) struct Share {
     place: Arc<Place>,
     kind: Kind,
     key: usize,
@@ -86,7 +86,7 @@ impl Kind {
 }
 
 /// Waits for room. A request that exceeds the whole room gets it alone.
-pub(super) async fn take(place: Arc<Place>, kind: Kind, bytes: usize) -> Result<Lease, Refusal> {
+pub(super) async fn take(place: Arc<Place>, kind: Kind, bytes: usize) -> Result<Share, Refusal> {
     let room = &place.rooms()[kind as usize];
     let wait = async {
         let _own_turn = place.queues.rooms[kind as usize].lock().await;
@@ -95,11 +95,11 @@ pub(super) async fn take(place: Arc<Place>, kind: Kind, bytes: usize) -> Result<
             room.holders().relieve(&place, bytes, Instant::now());
             let _ = timeout(PLACE_PAUSE, room.freed.notified()).await;
         }
-        Lease::new(&place, kind, bytes)
+        Share::new(&place, kind, bytes)
     };
     tokio::select! {
         biased;
-        lease = wait => Ok(lease),
+        share = wait => Ok(share),
         () = place.outstay() => {
             let why = "too many values wait for room in `buffers_max`: try again";
             Err(place.refuse("refusing an HTTP request", why.into()))
@@ -107,13 +107,13 @@ pub(super) async fn take(place: Arc<Place>, kind: Kind, bytes: usize) -> Result<
     }
 }
 
-/// Produces an answer whose bytes have their room until the client has read them. An answer must not take memory
-/// while it waits, so it is then produced again.
+/// Produces an answer that holds its room until the client has read it. If there is no room, it drops the answer,
+/// waits, and produces it again.
 pub(super) async fn produce<T, F: Future<Output = (T, Bytes)>>(
     place: &Arc<Place>,
     answer: impl Fn() -> F,
 ) -> Result<(T, Bytes), Refusal> {
-    let mut reserved: Option<(Lease, usize)> = None;
+    let mut reserved: Option<(Share, usize)> = None;
     loop {
         let (head, bytes) = answer().await;
         let length = bytes.len();
@@ -124,13 +124,13 @@ pub(super) async fn produce<T, F: Future<Output = (T, Bytes)>>(
         let has_turn = reserved.take().is_some_and(|it| length <= 2 * it.1);
         let is_free = place.rooms()[kind as usize].turn.try_lock().is_ok();
         if has_turn || is_free && fits(place, kind, length) {
-            let lease = Lease::new(place, kind, length);
-            lease.await_client(true);
+            let share = Share::new(place, kind, length);
+            share.set_waits_for_client(true);
             return Ok((
                 head,
-                Bytes::from_owner(Leased {
+                Bytes::from_owner(BytesWithShare {
                     bytes,
-                    _lease: lease,
+                    _lease: share,
                 }),
             ));
         }
@@ -187,7 +187,7 @@ impl Holders {
     }
 }
 
-impl Lease {
+impl Share {
     fn new(place: &Arc<Place>, kind: Kind, bytes: usize) -> Self {
         let mut holders = place.rooms()[kind as usize].holders();
         holders.bytes += bytes;
@@ -204,8 +204,8 @@ impl Lease {
         }
     }
 
-    /// Says whether it depends on the client when the lease ends.
-    pub(super) fn await_client(&self, is_awaited: bool) {
+    /// Notes whether it is the client, and not the node, that keeps this room in use.
+    pub(super) fn set_waits_for_client(&self, is_awaited: bool) {
         self.room().holders().all[self.key].since = is_awaited.then(Instant::now);
     }
 
@@ -214,7 +214,7 @@ impl Lease {
     }
 }
 
-impl Drop for Lease {
+impl Drop for Share {
     fn drop(&mut self) {
         let mut holders = self.room().holders();
         holders.bytes -= holders.all.remove(self.key).bytes;
@@ -223,12 +223,12 @@ impl Drop for Lease {
 }
 
 /// Ties the room to the bytes of an answer, which the server keeps longer than its body.
-struct Leased {
+struct BytesWithShare {
     bytes: Bytes,
-    _lease: Lease,
+    _lease: Share,
 }
 
-impl AsRef<[u8]> for Leased {
+impl AsRef<[u8]> for BytesWithShare {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }

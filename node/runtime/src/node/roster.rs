@@ -1,4 +1,5 @@
-//! The admin thread's side of the roster: its file, its log lines, and the reports of other hosts.
+//! The admin thread's side of the roster, the hosts that a node remembers: its file, its log lines, and
+//! the reports of other hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -40,7 +41,7 @@ pub(super) async fn restore(node: &Node) -> Result<(), NoAnswer> {
             utc::show(at_ms / 1_000)
         );
     }
-    *node.stored_peers.lock().await = stored.clone().unwrap_or_default();
+    *node.stored_roster.lock().await = stored.clone().unwrap_or_default();
     node.input(|core, now| core.restore_roster(stored, now))
         .await
 }
@@ -81,7 +82,7 @@ pub(crate) async fn store(node: &Node) -> io::Result<()> {
         return Ok(());
     };
     let write = async {
-        let mut stored = Arc::clone(&node.stored_peers).lock_owned().await;
+        let mut stored = Arc::clone(&node.stored_roster).lock_owned().await;
         let new = with(node, |roster, _| roster.remembered().clone()).await;
         let new = new.map_err(io::Error::other)?;
         if new == *stored {
@@ -102,8 +103,8 @@ pub(super) async fn take_leave(node: &Node) -> Result<(), NoAnswer> {
     reports(node, hosts.await?).await.map(drop)
 }
 
-/// Sends this node's report to the hosts to which it has links. Returns it, and the answers that
-/// come in time.
+/// Sends this node's report to those of `hosts` to which it has a link. Returns that report, and the
+/// answers that come in time.
 pub(crate) async fn reports(
     node: &Node,
     mut hosts: Vec<NodeName>,

@@ -39,8 +39,7 @@ use crate::io::notify::{First, race};
 use crate::io::{driver, listen};
 use crate::limits::FINISH_DEADLINE;
 use crate::link::home::Homes;
-use crate::shell::{Ports, Shell};
-use crate::shell::{busy_poll, return_memory};
+use crate::shell::{Ports, Shell, busy_poll, return_memory};
 
 pub(crate) struct Worker {
     pub(crate) core: CoreConfig,

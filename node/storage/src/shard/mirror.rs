@@ -6,9 +6,8 @@ use proto::time::Now;
 
 use super::limit::{Cause, Intake};
 use super::{Backing, Shard, WriteError};
-use crate::store::Before;
-use crate::store::flushes;
 use crate::store::record::Record;
+use crate::store::{Before, flushes};
 use crate::wal::entry::{Entry, HEAD_BYTES};
 use crate::wal::log::{AppendError, Urgency};
 

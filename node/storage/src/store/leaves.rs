@@ -4,8 +4,7 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
-use proto::key::Key;
-use proto::key::KeyRange;
+use proto::key::{Key, KeyRange};
 
 use super::digest::Outline;
 

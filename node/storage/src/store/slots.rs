@@ -7,8 +7,7 @@
 use std::cell::{Cell, OnceCell};
 use std::collections::BTreeMap;
 
-use proto::key::Key;
-use proto::key::KeyRange;
+use proto::key::{Key, KeyRange};
 use proto::slot::{SLOTS, Slot};
 
 use super::digest::{Outline, Sum};

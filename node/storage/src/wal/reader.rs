@@ -16,9 +16,8 @@ use super::entry::{
 };
 use super::names::Lsn;
 
-/// Reads a segment from its first batch to its end. `bytes` is the whole file, including the block
-/// of the header. The pieces follow each other without gaps, except for the padding of batches, and
-/// the last piece is always a [`Piece::End`].
+/// Reads a segment from its first batch to its end. The pieces follow each other without gaps, except
+/// for the padding of batches, and the last piece is always a [`Piece::End`].
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {
     /// The window: the bytes of the file from `start` on. It ends with a block, or with the file.

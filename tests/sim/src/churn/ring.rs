@@ -8,8 +8,7 @@ use harness::random::Dice;
 use proto::message::LookupMode;
 
 use super::{Costs, Figures, LOOKUPS_PER_SECOND, PATIENCE, Setting};
-use crate::ring_net::Variant;
-use crate::ring_net::{Ended, Plan, Queue, RingNet, Traffic, exponential};
+use crate::ring_net::{Ended, Plan, Queue, RingNet, Traffic, Variant, exponential};
 
 /// Runs a ring under `setting`. Returns the figures with retry, those without, and the traffic of a
 /// node.

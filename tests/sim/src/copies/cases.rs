@@ -6,8 +6,7 @@ use proto::planted::Bug;
 
 use super::plan::Step::{Crash, Cut, Deliver, Fill, Notice, Start, Sync, Write};
 use super::plan::{REFUSE, SERVE};
-use super::story::Outcome;
-use super::story::Story;
+use super::story::{Outcome, Story};
 
 pub const CASES: [(Bug, fn() -> Outcome); 10] = [
     (Bug::TermNotLogged, a_forgotten_claim_wins_no_tie),

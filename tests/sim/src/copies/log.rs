@@ -5,8 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use proto::key::Key;
-use proto::key::KeyRange;
+use proto::key::{Key, KeyRange};
 use proto::membership::HardState;
 use proto::message::copies::Copied;
 use proto::planted::{self, Shortcut};
