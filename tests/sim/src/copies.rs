@@ -47,7 +47,7 @@
 //! - If hosts join, the slot has two copies instead of three, so that one host takes the place of
 //!   another. There are three hosts, or four if three join. For the rest: the random walks have
 //!   three copies on four hosts.
-//! - The ring keeps no memberships. For the rest: `--memberships`, `--ranks`, and the random walks.
+//! - The ring keeps no memberships. For the rest: `--marks`, `--ranks`, and the random walks.
 //! - Hosts number their requests, and states that differ only in these numbers count as one.
 //!
 //! With `--states 8000000`, 52 of the 56 triples are complete, and no state breaks a promise. All

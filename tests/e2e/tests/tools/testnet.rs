@@ -5,6 +5,7 @@ use engine::core::Builder;
 use engine::testnet::{Plan, Reads};
 use files::config::{Config, Flag};
 use harness::deployed;
+use proto::features;
 
 #[test]
 fn the_net_in_memory_has_the_settings_of_a_node() {
@@ -44,7 +45,7 @@ fn the_net_in_memory_has_the_settings_of_a_node() {
             choices(&runtime::builder(net.config.clone(), &node))
         );
         // These bits only describe a node in reports.
-        let described = proto::features::PROXIMITY | proto::features::CONFIRMED_READS;
+        let described = features::PROXIMITY | features::CONFIRMED_READS | features::LEASED_READS;
         assert_eq!(hello.features, node.features() & !described);
         assert_eq!(hello.copies, node.copy_rules());
         assert_eq!(plan.sync, node.data_dir.is_some().then_some(node.fsync));

@@ -35,7 +35,7 @@ pub(super) struct Copies {
     #[arg(long)]
     late_news: bool,
     /// Explore the triples in a ring with memberships, and with this value of `minority`.
-    #[arg(long, value_parser = ["serve", "refuse"])]
+    #[arg(long = "marks", value_parser = ["serve", "refuse"])]
     memberships: Option<String>,
     /// Take only the walks with ranks, and explore the triples with ranks. A retry is a read then.
     #[arg(long, conflicts_with = "memberships")]
