@@ -289,6 +289,7 @@ fn a_replica_counts_only_for_writes_that_were_sent_to_it_on_this_link() {
         .replica
         .write(slot, &record(20), Lsn(2), &owner.records, now);
     owner.outputs();
+    assert_eq!(owner.stored(), [(1, 1)]);
     owner.replica.handle_link(&node, 1);
     assert_eq!(owner.ack(span_of(&old)), []);
     owner.records.apply(&record(20), None, now).expect("room");

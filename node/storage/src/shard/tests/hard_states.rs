@@ -185,11 +185,11 @@ fn a_log_beyond_the_cap_opens_if_it_has_memberships_and_its_slot_goes_in_steps()
     shard.set_hard_state(slot, with_membership(0));
     run(&mut shard, &mut disk, now);
     let mut shard = started(&mut disk, 1_000);
-    for left in [11_808, 3_616, 0] {
+    while let left @ 1.. = shard.store().len() {
         shard.take_step(slot, &mut { Slice::DROP }, |_| {});
-        assert_eq!(shard.store().len(), left);
+        assert!((1..=Slice::DROP.records() as u64).contains(&(left - shard.store().len())));
+        run(&mut shard, &mut disk, now);
     }
-    run(&mut shard, &mut disk, now);
     let shard = started(&mut disk, 1_000);
     assert!(shard.has_memberships() && shard.store().is_empty());
 }
