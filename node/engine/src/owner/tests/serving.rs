@@ -85,9 +85,13 @@ fn a_host_that_has_just_joined_waits_for_its_neighbours() {
     let is_own = |slot: &Slot| view.owner_of(&slot.position()).is_some();
     let own = Slot::all().find(is_own).expect("its arc has a slot");
     owner.handle_view(&view, Now::default());
-    let steps = (1_u64..).step_by(2);
+    let steps = (1..10_000).step_by(2);
     let waits = steps.take_while(|ms| {
-        owner.run_timers(Now::at_ms(*ms));
+        let now = Now::at_ms(*ms);
+        // The other host answers no claim.
+        for host in owner.run_timers(now) {
+            owner.steer_copies(|it, shard| it.handle_stalled(&host, shard, now));
+        }
         !owner.replica.is_serving(own)
     });
     let waited_ms = waits.last().expect("it waits");
