@@ -173,13 +173,15 @@ fn a_refused_probe_is_not_sent_again() {
     let log = &mut story.world.hosts[2].log;
     let mut hard_state = log.hard_state(story.cast.slot).clone();
     hard_state.term.counter += 1;
+    hard_state.term.tie += 1;
     log.set_hard_state(story.cast.slot, hard_state);
     let is_probing = |it: &Story| {
         let mut packets = it.world.links.get(&(0, 2)).into_iter().flatten();
         packets.any(|it| matches!(it.content, Content::Probes(_)))
     };
     story.take(&[Step::Read(0)]).unwrap();
-    assert!(is_probing(&story));
+    // The answer of host 2 lacks the slot, so host 0 asks it for the term.
+    story.wait(&[Deliver(0, 1)], is_probing).unwrap();
     story.run(|_, step| step == Deliver(0, 2)).unwrap();
     story.run(|_, step| step == Deliver(2, 0)).unwrap();
     assert!(!story.serves(0) && !is_probing(&story));
