@@ -31,7 +31,7 @@ mod labelled;
 mod peers;
 pub mod request_batch;
 mod ring;
-mod round;
+pub mod round;
 mod scan;
 mod slots;
 mod status;

@@ -154,7 +154,7 @@ impl Outbox {
     }
 
     /// The frames of this turn for the link from which a request came.
-    fn frames_on(&mut self, reply: ReplyTo) -> &mut Vec<u8> {
+    pub(crate) fn frames_on(&mut self, reply: ReplyTo) -> &mut Vec<u8> {
         self.replies((reply.shard, reply.link)).whole_frames()
     }
 

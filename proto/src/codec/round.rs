@@ -8,17 +8,62 @@
 //! Confirmed     8 round | any number of slots in 2 bytes each, which the receiver ignores
 //! ```
 
-use super::DecodeError;
 use super::body::{Body, Layout};
+use super::encode::{begin_frame, end_frame};
+use super::{DecodeError, kind};
+use crate::frame::Header;
 use crate::membership::Term;
+use crate::message::RequestId;
 use crate::message::round::{Confirmed, Probes, RoundAnswer, RoundProbe};
+use crate::peer::RingParams;
 use crate::slot::{Slot, SlotSet};
 
+/// Like [`super::encode`], for a probe. A lone read waits for the two frames of its round, and a [`Message`] around
+/// them would add a thirtieth to its instructions.
+///
+/// [`Message`]: crate::message::Message
+#[inline]
+pub fn encode_probe(out: &mut Vec<u8>, request: RequestId, probe: &RoundProbe) {
+    let start = begin_frame(out, kind::ROUND_PROBE, 0, request);
+    probe.write(out);
+    end_frame(out, start);
+}
+
+/// The same for its answer.
+#[inline]
+pub fn encode_answer(out: &mut Vec<u8>, request: RequestId, answer: &RoundAnswer) {
+    let start = begin_frame(out, kind::ROUND_ANSWER, 0, request);
+    answer.write(out);
+    end_frame(out, start);
+}
+
+/// Like [`super::decode`], for a frame that has a probe.
+#[inline]
+pub fn decode_probe(
+    params: &RingParams,
+    header: &Header,
+    body: &[u8],
+) -> Result<RoundProbe, DecodeError> {
+    Layout::read(&Body::new(params, None, header, body))
+}
+
+/// The same for its answer.
+#[inline]
+pub fn decode_answer(
+    params: &RingParams,
+    header: &Header,
+    body: &[u8],
+) -> Result<RoundAnswer, DecodeError> {
+    Layout::read(&Body::new(params, None, header, body))
+}
+
 impl Layout<'_> for RoundProbe {
+    #[inline]
     fn write(&self, out: &mut Vec<u8>) {
         write_head(out, self, 0);
     }
 
+    #[inline]
     fn read(body: &Body<'_, '_>) -> Result<Self, DecodeError> {
         match read_head(body.bytes) {
             Some((probe, 0, [])) => Ok(probe),
@@ -28,6 +73,7 @@ impl Layout<'_> for RoundProbe {
 }
 
 impl Layout<'_> for RoundAnswer {
+    #[inline]
     fn write(&self, out: &mut Vec<u8>) {
         let head = RoundProbe {
             round: self.round,
@@ -42,6 +88,7 @@ impl Layout<'_> for RoundAnswer {
         }
     }
 
+    #[inline]
     fn read(body: &Body<'_, '_>) -> Result<Self, DecodeError> {
         read_answer(body.bytes).ok_or_else(|| body.malformed())
     }
@@ -96,6 +143,7 @@ fn read_items<'a, const N: usize>(
     }
 }
 
+#[inline]
 fn read_answer(body: &[u8]) -> Option<RoundAnswer> {
     let (head, flags, rest) = read_head(body)?;
     let (&[shard, shards], bits) = rest.split_first_chunk()?;
@@ -115,6 +163,7 @@ fn read_answer(body: &[u8]) -> Option<RoundAnswer> {
     })
 }
 
+#[inline]
 fn write_head(out: &mut Vec<u8>, head: &RoundProbe, flags: u8) {
     let words = [head.round, head.tie, head.epoch.unwrap_or(0)];
     out.extend_from_slice(words.map(u64::to_le_bytes).as_flattened());
@@ -123,6 +172,7 @@ fn write_head(out: &mut Vec<u8>, head: &RoundProbe, flags: u8) {
 }
 
 /// The fields that both messages have, the other flags, and the rest of the body.
+#[inline]
 fn read_head(body: &[u8]) -> Option<(RoundProbe, u8, &[u8])> {
     let (round, rest) = body.split_first_chunk()?;
     let (tie, rest) = rest.split_first_chunk()?;

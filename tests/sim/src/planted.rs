@@ -59,7 +59,7 @@ impl Hunted {
 
 impl Hunts {
     /// Runs all hunts. Calls `progress` when the hunts for a bug have ended.
-    pub fn run(&self, progress: impl Fn(&Hunted) + Sync) -> Vec<Hunted> {
+    pub(crate) fn run(&self, progress: impl Fn(&Hunted) + Sync) -> Vec<Hunted> {
         let next = AtomicUsize::new(0);
         let ended = Mutex::new(Vec::new());
         thread::scope(|scope| {

@@ -1,5 +1,6 @@
 //! Carries the messages of replication between frames and the owner.
 
+use proto::codec::{self, round};
 use proto::message::copies::{Copied, NO_EXCHANGE, Request, Response, exchange_of};
 use proto::message::health::ClockState;
 use proto::message::round::RoundProbe;
@@ -138,12 +139,16 @@ impl Core {
         replica.begin_round(|host| self.outbox.has_frames_to(host));
         let id = |slot| RequestId::of(self.config.shard, TAG_COPIES, slot, NO_EXCHANGE);
         while let Some((to, question)) = replica.poll_question() {
-            let (slot, message) = match question {
+            let out = self.outbox.frames_to(to);
+            match question {
                 // The slot with the number of a shard is on that shard.
-                Question::Round(shard, probe) => (shard.into(), Message::RoundProbe(probe)),
-                Question::Slots(probes) => (probes.slots[0].0.number(), Message::Probes(probes)),
-            };
-            self.outbox.send(to, id(slot), &message);
+                Question::Round(shard, probe) => round::encode_probe(out, id(shard.into()), &probe),
+                Question::Slots(probes) => codec::encode(
+                    out,
+                    id(probes.slots[0].0.number()),
+                    &Message::Probes(probes),
+                ),
+            }
         }
     }
 
@@ -153,7 +158,7 @@ impl Core {
             false => self.owner.without_effects(),
         };
         let answer = owner.handle_round(probe, self.now);
-        self.outbox.reply(reply, &Message::RoundAnswer(answer));
+        round::encode_answer(self.outbox.frames_on(reply), reply.request, &answer);
     }
 }
 

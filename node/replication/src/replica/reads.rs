@@ -233,10 +233,15 @@ impl Replica {
     }
 
     /// Other shards of a peer may have to confirm the reads from now on.
+    #[inline]
     pub(super) fn set_shards(&mut self, peer: PeerId, shards: u8) {
-        if self.host.rounds.shards(peer) == shards {
-            return;
+        if self.host.rounds.shards(peer) != shards {
+            self.reset_voters(peer, shards);
         }
+    }
+
+    #[cold]
+    fn reset_voters(&mut self, peer: PeerId, shards: u8) {
         self.settle_reads();
         self.host.rounds.reset(peer, shards);
         self.host.void_routes();

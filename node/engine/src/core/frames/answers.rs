@@ -57,15 +57,17 @@ impl Core {
         let (id, now) = (header.request, self.now);
         match header.kind {
             kind::BATCH => self.steer_gateway(|it, cx| it.handle_answers(from, body, cx))?,
+            kind::ROUND_ANSWER => {
+                let answer = codec::round::decode_answer(&self.config.params, header, body)?;
+                self.owner
+                    .steer_copies(|it, shard| it.handle_round_answer(from, answer, shard, now));
+            }
             kind::SLOTS => {
                 for (header, body) in codec::split_slots(body)? {
                     self.take_inbound_answer(from, &header, body, is_path)?;
                 }
             }
             _ => match self.decoder.decode(header, body)? {
-                Message::RoundAnswer(answer) => self
-                    .owner
-                    .steer_copies(|it, shard| it.handle_round_answer(from, answer, shard, now)),
                 Message::Confirmed(_) => self
                     .owner
                     .steer_copies(|it, shard| it.handle_confirmed(from, shard, now)),

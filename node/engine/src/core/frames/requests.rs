@@ -56,6 +56,10 @@ impl Core {
                         .handle_append(sender.name, reply, span, &records, self.now);
                 }
             },
+            kind::ROUND_PROBE => {
+                let probe = codec::round::decode_probe(&self.config.params, header, body)?;
+                self.answer_round(reply, &probe);
+            }
             kind::SLOTS => {
                 for (header, body) in codec::split_slots(body)? {
                     let mut sender = *sender;
@@ -126,7 +130,7 @@ impl Core {
             Message::Copies(request) => {
                 self.admit_copy_request(sender, *request, header.body_len as usize);
             }
-            Message::RoundProbe(probe) => self.answer_round(reply, &probe),
+            Message::RoundProbe(_) => unreachable!("`take_inbound` answers it"),
             Message::Probes(probes) => {
                 let confirmed = self.owner.handle_probes(reply, &probes);
                 self.outbox.reply(reply, &Message::Confirmed(confirmed));
