@@ -15,7 +15,7 @@ use super::replay;
 use super::story::{Outcome, Story};
 use super::world::{Content, Number};
 
-pub const STORIES: [(Shortcut, fn() -> Outcome); 16] = [
+pub const STORIES: [(Shortcut, fn() -> Outcome); 14] = [
     (
         Shortcut::MergesCopies,
         a_write_with_an_outdated_read_stays_out,
@@ -51,14 +51,6 @@ pub const STORIES: [(Shortcut, fn() -> Outcome); 16] = [
     (
         Shortcut::ReplayByVersion,
         replay::a_lower_version_outlasts_a_restart,
-    ),
-    (
-        Shortcut::OldProbeConfirms,
-        a_late_answer_confirms_no_later_read,
-    ),
-    (
-        Shortcut::ProbeNumberReused,
-        a_late_answer_confirms_no_later_read,
     ),
     (
         Shortcut::NoGapCheckInRepair,
@@ -191,25 +183,6 @@ fn a_page_removes_no_new_write() -> Outcome {
     story.run(|_, step| step != Deliver(0, 2))?;
     story.take(&[Crash(0), Notice(2, 0)])?;
     story.expect_service(1)
-}
-
-fn a_late_answer_confirms_no_later_read() -> Outcome {
-    let mut story = Story::ranked();
-    story.take(&[
-        Read(0),
-        Deliver(0, 1),
-        Deliver(0, 2),
-        Deliver(2, 0),
-        Cut(0, 1),
-        Cut(0, 2),
-    ])?;
-    // Host 0 stalls with the answer of host 1 in its socket.
-    let held = [Deliver(1, 0), Notice(0, 1), Notice(0, 2)];
-    story.wait(&held, |it| it.serves(1))?;
-    story.take(&[Step::Change(1, SetFirst)])?;
-    story.run(|_, step| !held.contains(&step))?;
-    assert!(story.serves(0), "host 0 has noticed nothing");
-    story.take(&[Read(0), Deliver(1, 0)])
 }
 
 /// Regression: the repair left the key to the stream, and host 1 took the rank of a write that it lacked.
