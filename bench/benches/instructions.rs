@@ -48,7 +48,7 @@ struct Path {
     run: fn(),
 }
 
-const PATHS: [Path; 14] = [
+const PATHS: [Path; 15] = [
     Path {
         name: "read a command",
         bound: 142,
@@ -102,7 +102,12 @@ const PATHS: [Path; 14] = [
     Path {
         name: "forwarded get",
         bound: 2_585,
-        run: get_forwarded,
+        run: || get_forwarded(Reads::Leased),
+    },
+    Path {
+        name: "voted get",
+        bound: 2_570,
+        run: || get_forwarded(Reads::Confirmed),
     },
     Path {
         name: REPLICATED,
@@ -313,9 +318,9 @@ fn get_in_ring(reads: Reads, turn_len: usize) {
     });
 }
 
-/// Reads values that the other nodes serve from their leases.
-fn get_forwarded() {
-    let (mut ring, keys) = filled_ring(Reads::Leased, false);
+/// Reads values that the other nodes serve from their leases, or by the votes of the first node.
+fn get_forwarded(reads: Reads) {
+    let (mut ring, keys) = filled_ring(reads, false);
     rounds(|_| {
         for turn in keys.chunks(TURN) {
             assert_eq!(ask(&mut ring, turn, Request::get), 0);

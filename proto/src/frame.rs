@@ -39,6 +39,7 @@ pub const MAGIC: u16 = 0xC40D;
 pub const PROTOCOL_VERSION: u8 = 6;
 
 pub(crate) const VERSION_OFFSET: usize = 2;
+pub(crate) const KIND_OFFSET: usize = 3;
 
 /// Flag of a node's `Put`, `Get`, `Delete` or `Lookup`: the sender cannot reach the owner. The
 /// receiver then serves the request like a client's, but does not relay it to another node.

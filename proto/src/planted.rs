@@ -219,6 +219,12 @@ pub enum Shortcut {
     ReleaseKeepsLease,
     /// A release ends the promise of a later round.
     LateReleaseEndsPromise,
+    /// A gateway sends a vote that it has read before the request arrived.
+    VoteBeforeArrival,
+    /// A process begins its next generation only some time after a slot has left a set.
+    GenerationRisesLate,
+    /// Each process of a host begins with the same generation.
+    GenerationSurvivesRestart,
     /// A plain read takes its value after its wait for a write, and so after the reads behind it.
     ReadTakesLaterValue,
     /// A connection goes on as soon as the time limit of its lost write has passed on the gateway's clock.

@@ -28,6 +28,8 @@ mod seconding;
 mod tests;
 mod time;
 pub mod visits;
+#[cfg(test)]
+mod vote_tests;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -716,7 +718,7 @@ impl Core {
     #[inline]
     #[must_use]
     pub fn confirms_reads(&self) -> bool {
-        self.owner.must_confirm(false) && !self.replica().uses_leases()
+        self.owner.confirms_reads()
     }
 
     /// The number of clients' requests in progress.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use proto::chord::LookupResult;
 use proto::message::copies::{Request, Response};
 use proto::time::Now;
-use replication::Output;
+use replication::{Output, Vote};
 
 use super::latency::Latencies;
 use super::request::Terms;
@@ -28,9 +28,11 @@ pub struct Counters {
     pub waited_reads: u64,
     /// Reads that a lease has covered when they arrived.
     pub leased_reads: u64,
+    /// Reads that the vote of their gateway has confirmed.
+    pub voted_reads: u64,
     /// Reads, and writes without effect, that waited for a round.
     pub confirmed_reads: u64,
-    /// Reads that another shard has served in a visit. They may count as leased too.
+    /// Reads that another shard has served in a visit. They may count as leased or voted too.
     pub visited_reads: u64,
     /// Puts.
     pub puts: u64,
@@ -83,6 +85,15 @@ pub struct Counters {
 }
 
 impl Counters {
+    /// Counts a read on the fast path. If it `is_confirmed` without a vote, it has had a lease.
+    #[inline(always)]
+    pub(super) fn count_proof(&mut self, is_confirmed: bool, vote: Option<Vote>) {
+        match vote {
+            Some(_) => self.voted_reads += 1,
+            None => self.leased_reads += u64::from(is_confirmed),
+        }
+    }
+
     pub(super) fn count_write(&mut self, is_put: bool) {
         self.puts += u64::from(is_put);
         self.deletes += u64::from(!is_put);
@@ -179,6 +190,7 @@ impl Counters {
             hits: self.hits + other.hits,
             waited_reads: self.waited_reads + other.waited_reads,
             leased_reads: self.leased_reads + other.leased_reads,
+            voted_reads: self.voted_reads + other.voted_reads,
             confirmed_reads: self.confirmed_reads + other.confirmed_reads,
             visited_reads: self.visited_reads + other.visited_reads,
             puts: self.puts + other.puts,

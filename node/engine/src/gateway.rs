@@ -467,7 +467,7 @@ impl Gateway {
                 _ => {}
             }
         }
-        self.send_batches(cx.outbox);
+        self.send_batches(cx);
         None
     }
 

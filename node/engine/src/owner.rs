@@ -45,7 +45,7 @@ use proto::version::VersionClock;
 use replication::{Replica, SharedView};
 use storage::ShortValue;
 use storage::pool::Lender;
-use storage::shard::{Phase, Shard, ShardConfig, WriteError};
+use storage::shard::{GenerationCounter, Phase, Shard, ShardConfig, WriteError};
 use storage::slice::Slice;
 use storage::store::delta::Delta;
 use storage::store::record::Record;
@@ -105,6 +105,7 @@ pub struct Owner {
     shard: Shard,
     /// The host's pool of memory, if its shards share one.
     lender: Option<Lender>,
+    generations: Option<GenerationCounter>,
     pub(crate) replica: Replica,
     clock: VersionClock,
     /// The values that were set aside although they may have been acknowledged.
@@ -225,6 +226,7 @@ impl Owner {
         Self {
             shard: Shard::new(config.store),
             lender: None,
+            generations: None,
             replica,
             clock: VersionClock::new(config.id_high),
             possibly_lost: 0,
@@ -275,6 +277,7 @@ impl Owner {
             }
             self.shard = Shard::with_log(self.config.store, log, encryption, files);
             self.shard.set_eviction(self.evictor.policy);
+            self.shard.count_generations(self.generations.clone());
             self.join_pool(self.lender.clone());
         }
     }
@@ -288,6 +291,11 @@ impl Owner {
             );
         }
         self.lender = lender;
+    }
+
+    pub(crate) fn count_generations(&mut self, counter: Option<GenerationCounter>) {
+        self.shard.count_generations(counter.clone());
+        self.generations = counter;
     }
 
     pub(crate) fn set_eviction(&mut self, policy: Eviction) {

@@ -25,6 +25,8 @@ pub type Words<'a> = SmallVec<[&'a [u8]; 16]>;
 pub struct Cost {
     /// Reads of absent and of present keys.
     pub reads: [u64; 2],
+    /// Whether any key had no value, also one that is not counted as a read.
+    pub has_missed: bool,
     /// Its work, in which each byte of a value is a step.
     pub steps: usize,
 }
@@ -56,6 +58,7 @@ impl<'a> Query<'a> {
         view.abandon();
         is_done.then(|| Cost {
             reads: view.reads,
+            has_missed: view.has_missed,
             steps: view.budget.steps(),
         })
     }

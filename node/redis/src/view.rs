@@ -51,6 +51,8 @@ pub struct View<'s> {
     pub reads: [u64; 2],
     /// Whether the program has listed keys, and so depends on all writes of the slot.
     pub has_listed: bool,
+    /// Whether a query has read a key that has no value.
+    pub(super) has_missed: bool,
     /// Whether it has moved a value or a member to another key, which a full store allows.
     pub has_moved: bool,
 }
@@ -103,6 +105,7 @@ impl<'s> View<'s> {
             index_steps: 0,
             reads: [0; 2],
             has_listed: false,
+            has_missed: false,
             has_moved: false,
         }
     }
@@ -514,6 +517,7 @@ impl<'s> View<'s> {
         let found = found.ok_or(Abort::Pending)?;
         if self.is_query {
             self.indexes.queried.push((*key, probe));
+            self.has_missed |= found.is_none();
             self.budget
                 .spend(query::steps_of_key(found.map(|it| it.value)))?;
         } else {

@@ -13,6 +13,7 @@
 
 use proto::key::{Key, KeyRange};
 use proto::membership::HardState;
+use proto::message::round::Generation;
 use proto::rank::Rank;
 use proto::slot::{Slot, SlotSet};
 use proto::time::Now;
@@ -108,6 +109,9 @@ pub trait Copies {
     fn tied_slots(&self, tie: u64, slots: &[Slot]) -> SlotSet;
     /// A number that changes whenever [`Copies::tied_slots`] does.
     fn epoch(&self, tie: u64) -> u64;
+    /// The present generation of the process, if it counts them. It changes before a slot leaves the
+    /// [`Copies::tied_slots`] of any shard.
+    fn generation(&self) -> Option<Generation>;
 
     /// Whether the log takes no values, because its disk is full.
     fn is_full(&self) -> bool;
@@ -202,6 +206,10 @@ impl Copies for Shard {
 
     fn epoch(&self, tie: u64) -> u64 {
         self.tied_slots(tie).map_or(0, |(epoch, _)| epoch)
+    }
+
+    fn generation(&self) -> Option<Generation> {
+        self.generation()
     }
 
     fn tied_slots(&self, tie: u64, _: &[Slot]) -> SlotSet {

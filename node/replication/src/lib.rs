@@ -15,7 +15,7 @@
 //! | `repair` | makes two copies equal, by a merge or a mirror |
 //! | `host` | has the state that all slots share: placement, reachable hosts, the pace of work |
 //! | `stream` | sends writes, and counts the hosts that have them |
-//! | `rounds` | confirms reads by probes and leases, and keeps the promises to other owners |
+//! | `rounds` | confirms reads by probes, votes and leases, and keeps the promises to other owners |
 //! | `fallback` | finds a way around a broken link where the engine has no tunnel |
 //! | `rules` | decides wherever the four protocols differ ([`Protocol`]), and has the rules of ranks |
 //!
@@ -118,7 +118,7 @@ pub use self::host::rate::{Booker, Booking, Ledger};
 pub use self::output::Output;
 pub use self::replica::Replica;
 pub use self::report::{CopiesReport, DoubtReport, Tenure, WorkCounts};
-pub use self::rounds::Question;
+pub use self::rounds::{Question, Vote};
 pub use self::rules::Protocol;
 pub use self::rules::ranked::{Choice, choose, rank_of};
 pub use self::slot::SlotState;

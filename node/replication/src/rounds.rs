@@ -3,7 +3,7 @@
 //! A reply for which the owner has written nothing waits until a majority has answered a *round* that left after
 //! the request arrived. Each *voter*, a shard of a peer, answers with the set of slots for which it still has this
 //! shard's term, and the read's slot has to be in it. One round serves all reads of a turn. With a *lease* from an
-//! earlier round, a read need not wait.
+//! earlier round, a read need not wait, and neither does one with its gateway's *vote*.
 //!
 //! `add` queues a read at its *quorum*, the voters that can confirm it. `send` probes enough of them at the end of the
 //! turn, and `judge` turns their answers into `verdicts`. A *ticket* is the caller's number for a read.
@@ -19,7 +19,7 @@ use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
 use proto::membership::Term;
-use proto::message::round::{Probes, RoundAnswer, RoundProbe};
+use proto::message::round::{Generation, Probes, RoundAnswer, RoundProbe};
 use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
 
@@ -69,6 +69,13 @@ pub enum Question {
     Slots(Probes),
 }
 
+/// The generation that a peer had after some reads had arrived there.
+#[derive(Clone, Copy, Debug)]
+pub struct Vote {
+    pub(crate) peer: PeerId,
+    pub(crate) generation: Generation,
+}
+
 impl Rounds {
     /// The rounds begin at a random number, so that an answer to an earlier process confirms nothing.
     pub(crate) fn begin(&mut self, tie: u64) {
@@ -105,7 +112,7 @@ impl Rounds {
 
     /// Expects no answers to the probes so far, because a new link carries none of them.
     pub(crate) fn handle_new_link(&mut self, peer: PeerId) {
-        self.voters.of_peer(peer).for_each(Voter::forget_probes);
+        self.voters.of_peer(peer).for_each(Voter::handle_new_link);
     }
 
     pub(crate) fn shards(&self, peer: PeerId) -> u8 {
@@ -145,6 +152,40 @@ impl Rounds {
     #[inline(always)]
     fn is_leased(&self, id: QuorumId, slot: Slot, now: Duration) -> bool {
         self.quorums[id.0].is_majority(&self.voters, |it| now < it.leased_until && it.has(slot))
+    }
+
+    /// Whether a vote confirms a read. If only a newer set is missing for that, the next round fetches it.
+    #[inline]
+    pub(crate) fn use_vote(&mut self, id: QuorumId, slot: Slot, vote: Vote) -> bool {
+        let is_voted = self.is_voted(id, slot, vote);
+        if !is_voted {
+            self.ask_for_set(id, vote.peer);
+        }
+        is_voted
+    }
+
+    /// Whether this host and the sender of a vote are a majority, and the set of the sender's shard still has the slot.
+    #[inline]
+    pub(crate) fn is_voted(&self, id: QuorumId, slot: Slot, vote: Vote) -> bool {
+        self.quorums[id.0].is_majority(&self.voters, |it| {
+            it.peer == vote.peer && it.generation == Some(vote.generation) && it.has(slot)
+        })
+    }
+
+    /// Makes a peer the preferred voter of the next round, if its votes could spare a quorum the later ones.
+    #[cold]
+    fn ask_for_set(&mut self, id: QuorumId, peer: PeerId) {
+        let quorum = &self.quorums[id.0];
+        if quorum.is_majority(&self.voters, |it| it.peer == peer)
+            && let Some(id) = quorum.voters().find(|it| self.voters[*it].peer == peer)
+        {
+            let voter = &mut self.voters[id];
+            voter.gives_votes = true;
+            // A peer that does not answer must not be preferred again and again.
+            if !voter.is_awaited() && !self.chosen.contains(&id) {
+                self.chosen.push(id);
+            }
+        }
     }
 
     /// Gives up all leases for a while, so that the claims of the next owner wait for no promise.
@@ -281,6 +322,7 @@ impl Rounds {
                 tie: self.tie,
                 epoch: voter.epoch,
                 wants_promise,
+                wants_generation: voter.gives_votes,
             };
             self.questions
                 .push_back((voter.peer, Question::Round(voter.shard, probe)));

@@ -19,6 +19,7 @@ use proto::roster::Remembered;
 use proto::slot::Slot;
 use proto::time::Now;
 use replication::{Booker, Ledger, ReplicaConfig};
+use storage::shard::GenerationCounter;
 use storage::shard::ShardConfig;
 use storage::wal::settings::LogConfig;
 use tokio::sync::{Notify, oneshot, watch};
@@ -182,6 +183,7 @@ impl Node {
         let other_mode = OtherMode::new(config);
         let seats = Seats::new(if config.has_visits { config.shards } else { 0 });
         let (disk_queue, lender) = (Arc::default(), data::pool::lender(config.shards));
+        let generations = GenerationCounter::new(seed()?);
         let (booker, lent_requests) = (booker(config.shards), Arc::default());
         let (claims, homes) = (Claims::default(), Homes::new(config.shards));
         let (cluster, (asked, questions)) = (Arc::default(), flume::bounded(CONTROL_QUEUE));
@@ -206,6 +208,7 @@ impl Node {
                 core: plan.core,
                 lender: lender.clone(),
                 booker: booker.clone(),
+                generations: generations.clone(),
                 choice: prepared.choice.clone(),
                 cpu: plan.cpu,
                 busy_poll: plan.busy_poll,

@@ -27,6 +27,7 @@ use proto::slot::Slot;
 use proto::time::{Now, earliest};
 use thiserror::Error;
 
+pub use self::hard_states::GenerationCounter;
 use self::hard_states::HardStates;
 use self::in_flight::InFlight;
 use self::limit::Cause;

@@ -121,7 +121,6 @@ kinds! {
         113 PROBES           Probes,
         114 CONFIRMED        Confirmed,
         120 ROUND_PROBE      RoundProbe,
-        121 ROUND_ANSWER     RoundAnswer,
     }
     // The variants whose content chooses among several kinds.
     varied {
@@ -162,6 +161,10 @@ kinds! {
             106 REPORT           Report,
             119 HANG_REPORT      HangReport,
         }
+        RoundAnswer {
+            121 ROUND_ANSWER     RoundAnswer,
+            125 VOTER_ANSWER     VoterAnswer,
+        }
     }
     // The frames that are no `Message`: see `stream`, `slots`, `batch`, `request_batch` and `link::chunks`.
     in_place {
@@ -171,6 +174,7 @@ kinds! {
         116 BATCH            Batch,
         118 CHUNK            Chunk,
         123 REQUEST_BATCH    RequestBatch,
+        124 VOTED_BATCH      VotedBatch,
     }
 }
 
@@ -179,6 +183,13 @@ kinds! {
 #[must_use]
 pub const fn is_on_key(kind: u8) -> bool {
     matches!(kind, PUT | GET | DELETE | CHANGE | LABELLED_REQUEST)
+}
+
+/// Whether frames of this kind are request batches, with or without a vote.
+#[inline]
+#[must_use]
+pub const fn is_request_batch(kind: u8) -> bool {
+    matches!(kind, REQUEST_BATCH | VOTED_BATCH)
 }
 
 /// Whether messages of this kind have names of keys. Nodes send them only in an upgraded ring.
@@ -207,7 +218,8 @@ const fn needs_ranks(kind: u8) -> bool {
 #[must_use]
 pub const fn needs_upgrade(kind: u8) -> bool {
     is_labelled(kind)
-        || matches!(kind, ASK_IN_TERM | GROUP_ASK | REQUEST_BATCH)
+        || is_request_batch(kind)
+        || matches!(kind, ASK_IN_TERM | GROUP_ASK)
         || needs_ranks(kind)
 }
 

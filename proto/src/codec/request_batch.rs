@@ -1,6 +1,7 @@
 //! A *request batch* is a row of requests for one shard, which share their sender and their time. It has the same
 //! bytes between the shards of a node as in a frame of the kind [`kind::REQUEST_BATCH`]. Such a frame has the
-//! header, the limits and the answers of a [`super::batch`].
+//! header, the limits and the answers of a [`super::batch`]. In one of the kind [`kind::VOTED_BATCH`], the 8 bytes of
+//! the sender's vote follow the last entry. They are shorter than any entry, so [`entries`] ends before them.
 //!
 //! ```text
 //! bytes  field of an entry, little-endian
@@ -20,8 +21,10 @@
 use super::code::Code;
 use super::encode::begin_frame;
 use super::{DecodeError, kind, labelled};
+use crate::frame::KIND_OFFSET;
 use crate::key::{KEY_BYTES, Key};
 use crate::label;
+use crate::message::round::Generation;
 use crate::message::{Action, Change, Expiry, Request, RequestId};
 use crate::slot::Slot;
 use crate::version::{Version, WriteId};
@@ -159,6 +162,28 @@ pub fn append(out: &mut Vec<u8>, id: RequestId, flags: u16, request: &Request<&[
     out.extend_from_slice(value);
 }
 
+/// Adds a vote to the whole request batch that begins at `start`, and reaches to the end of `out`.
+pub fn add_vote(out: &mut Vec<u8>, start: usize, vote: Generation) {
+    out.extend(vote.0.to_le_bytes());
+    let header = out.get_mut(start..).and_then(|it| it.get_mut(KIND_OFFSET));
+    *header.expect("the request batch has its header") = kind::VOTED_BATCH;
+    super::batch::close(out, start);
+}
+
+/// The entries and the vote in the body of a frame of this kind, unless the body is too short or too long.
+#[inline]
+#[must_use]
+pub fn split(kind: u8, body: &[u8]) -> Option<(&[u8], Option<Generation>)> {
+    let (entries, vote) = match kind {
+        kind::VOTED_BATCH => {
+            let (entries, vote) = body.split_last_chunk()?;
+            (entries, Some(Generation(u64::from_le_bytes(*vote))))
+        }
+        _ => (body, None),
+    };
+    (entries.len() <= super::batch::BYTES_MAX).then_some((entries, vote))
+}
+
 /// The error for a request batch with this body.
 #[must_use]
 pub const fn malformed(body: &[u8]) -> DecodeError {
@@ -254,6 +279,19 @@ mod tests {
             assert_eq!(read, [(RequestId(77), batch::FOLLOWS, Some(request)); 2]);
             assert!(is_consistent(&request));
         }
+    }
+
+    #[test]
+    fn a_vote_follows_the_entries() {
+        let (mut bytes, vote) = (vec![0; 3], Generation(u64::MAX - 1));
+        begin(&mut bytes, RequestId(7));
+        append(&mut bytes, RequestId(8), 0, &requests()[0]);
+        add_vote(&mut bytes, 3, vote);
+        let frame = crate::frame::Frame::split(&bytes[3..]).unwrap().unwrap();
+        let (requests, read) = split(frame.header.kind, frame.body).unwrap();
+        assert_eq!((requests.len(), read), (HEAD_BYTES, Some(vote)));
+        assert_eq!(entries(frame.body).count(), 1);
+        assert_eq!(split(kind::VOTED_BATCH, &[0; 7]), None);
     }
 
     #[test]

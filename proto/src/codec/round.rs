@@ -3,18 +3,20 @@
 //! ```text
 //! RoundProbe    8 round | 8 tie | 8 epoch | 1 flags
 //! RoundAnswer   the same | 1 shard | 1 number of shards | a bit for each slot, up to the last one of the set
-//! flags         1: the epoch is valid, 2: a promise is wanted or made, 4: the set follows
+//! VoterAnswer   the same, with 8 bytes of the generation before the bits
+//! flags         1: the epoch is valid, 2: a promise is wanted or made, 4: the set follows,
+//!               8: a probe wants the generation
 //! Probes        8 round | for each slot: 2 number, 8 counter and 8 tie of the term
 //! Confirmed     8 round | any number of slots in 2 bytes each, which the receiver ignores
 //! ```
 
-use super::body::{Body, Layout};
+use super::body::{Body, Layout, Varied};
 use super::encode::{begin_frame, end_frame};
 use super::{DecodeError, kind};
 use crate::frame::Header;
 use crate::membership::Term;
 use crate::message::RequestId;
-use crate::message::round::{Confirmed, Probes, RoundAnswer, RoundProbe};
+use crate::message::round::{Confirmed, Generation, Probes, RoundAnswer, RoundProbe};
 use crate::peer::RingParams;
 use crate::slot::{Slot, SlotSet};
 
@@ -32,7 +34,7 @@ pub fn encode_probe(out: &mut Vec<u8>, request: RequestId, probe: &RoundProbe) {
 /// The same for its answer.
 #[inline]
 pub fn encode_answer(out: &mut Vec<u8>, request: RequestId, answer: &RoundAnswer) {
-    let start = begin_frame(out, kind::ROUND_ANSWER, 0, request);
+    let start = begin_frame(out, answer.kind(), 0, request);
     answer.write(out);
     end_frame(out, start);
 }
@@ -80,9 +82,13 @@ impl Layout<'_> for RoundAnswer {
             tie: self.tie,
             epoch: self.epoch,
             wants_promise: self.has_promised,
+            wants_generation: false,
         };
         write_head(out, &head, self.slots.as_ref().map_or(0, |_| HAS_SET));
         out.extend([self.shard, self.shards]);
+        if let Some(Generation(number)) = self.generation {
+            out.extend(number.to_le_bytes());
+        }
         if let Some(slots) = &self.slots {
             slots.write_bits(out);
         }
@@ -90,7 +96,16 @@ impl Layout<'_> for RoundAnswer {
 
     #[inline]
     fn read(body: &Body<'_, '_>) -> Result<Self, DecodeError> {
-        read_answer(body.bytes).ok_or_else(|| body.malformed())
+        read_answer(body.kind, body.bytes).ok_or_else(|| body.malformed())
+    }
+}
+
+impl Varied for RoundAnswer {
+    fn kind(&self) -> u8 {
+        match self.generation {
+            Some(_) => kind::VOTER_ANSWER,
+            None => kind::ROUND_ANSWER,
+        }
     }
 }
 
@@ -144,15 +159,22 @@ fn read_items<'a, const N: usize>(
 }
 
 #[inline]
-fn read_answer(body: &[u8]) -> Option<RoundAnswer> {
+fn read_answer(kind: u8, body: &[u8]) -> Option<RoundAnswer> {
     let (head, flags, rest) = read_head(body)?;
-    let (&[shard, shards], bits) = rest.split_first_chunk()?;
+    let (&[shard, shards], rest) = rest.split_first_chunk()?;
+    let (generation, bits) = match kind {
+        kind::VOTER_ANSWER => {
+            let (number, bits) = rest.split_first_chunk()?;
+            (Some(Generation(u64::from_le_bytes(*number))), bits)
+        }
+        _ => (None, rest),
+    };
     let slots = match (flags, bits) {
         (0, []) if head.epoch.is_some() => None,
         (HAS_SET, _) => Some(SlotSet::from_bits(bits)?),
         _ => return None,
     };
-    (shard < shards).then_some(RoundAnswer {
+    (shard < shards && !head.wants_generation).then_some(RoundAnswer {
         round: head.round,
         tie: head.tie,
         shard,
@@ -160,6 +182,7 @@ fn read_answer(body: &[u8]) -> Option<RoundAnswer> {
         epoch: head.epoch,
         slots,
         has_promised: head.wants_promise,
+        generation,
     })
 }
 
@@ -168,7 +191,8 @@ fn write_head(out: &mut Vec<u8>, head: &RoundProbe, flags: u8) {
     let words = [head.round, head.tie, head.epoch.unwrap_or(0)];
     out.extend_from_slice(words.map(u64::to_le_bytes).as_flattened());
     let promise = if head.wants_promise { PROMISE } else { 0 };
-    out.push(flags | promise | head.epoch.map_or(0, |_| HAS_EPOCH));
+    let generation = if head.wants_generation { GENERATION } else { 0 };
+    out.push(flags | promise | generation | head.epoch.map_or(0, |_| HAS_EPOCH));
 }
 
 /// The fields that both messages have, the other flags, and the rest of the body.
@@ -183,13 +207,15 @@ fn read_head(body: &[u8]) -> Option<(RoundProbe, u8, &[u8])> {
         tie: u64::from_le_bytes(*tie),
         epoch: (flags & HAS_EPOCH != 0).then_some(u64::from_le_bytes(*epoch)),
         wants_promise: flags & PROMISE != 0,
+        wants_generation: flags & GENERATION != 0,
     };
-    Some((head, flags & !(HAS_EPOCH | PROMISE), rest))
+    Some((head, flags & !(HAS_EPOCH | PROMISE | GENERATION), rest))
 }
 
 const HAS_EPOCH: u8 = 1;
 const PROMISE: u8 = 2;
 const HAS_SET: u8 = 4;
+const GENERATION: u8 = 8;
 
 #[cfg(test)]
 mod tests {
@@ -203,12 +229,28 @@ mod tests {
         epoch: Some(0),
         slots: None,
         has_promised: true,
+        generation: None,
     };
 
     fn body_of(answer: &RoundAnswer) -> Vec<u8> {
         let mut body = Vec::new();
         answer.write(&mut body);
         body
+    }
+
+    #[test]
+    fn a_generation_travels_with_and_without_a_set() {
+        for slots in [None, Some([0, 70].map(Slot::new).into_iter().collect())] {
+            let generation = Some(Generation(u64::MAX - 1));
+            let answer = RoundAnswer {
+                slots,
+                generation,
+                ..ANSWER
+            };
+            let body = body_of(&answer);
+            assert_eq!(read_answer(kind::VOTER_ANSWER, &body), Some(answer));
+            assert_eq!(read_answer(kind::VOTER_ANSWER, &body[..34]), None);
+        }
     }
 
     #[test]
@@ -224,7 +266,7 @@ mod tests {
             ..ANSWER
         });
         for body in [too_long, no_such_shard, empty, Vec::new()] {
-            assert!(read_answer(&body).is_none());
+            assert!(read_answer(kind::ROUND_ANSWER, &body).is_none());
         }
     }
 }

@@ -290,8 +290,8 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// `golden.txt` has the frames of version 0.4.0, with which this program shares rings. When this test fails, the change
-/// needs new kinds, and no new golden bytes.
+/// `golden.txt` has the frames of version 0.4.0, with which this program shares rings, and at its end those of later
+/// kinds. No line may change: a changed message needs a new kind.
 #[test]
 fn golden_bytes_are_kept() {
     let frames = samples()

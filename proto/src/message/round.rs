@@ -4,6 +4,11 @@
 use crate::membership::Term;
 use crate::slot::{Slot, SlotSet};
 
+/// A state of a process in which no slot leaves the set of any of its shards. No generation recurs, in this process or
+/// in a later one. As a *vote*, it was read after some requests had arrived.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Generation(pub u64);
+
 /// The question of an owner. It is answered from memory.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct RoundProbe {
@@ -15,6 +20,8 @@ pub struct RoundProbe {
     pub epoch: Option<u64>,
     /// Whether the sender asks for a promise. If not, it has given up those of its earlier rounds.
     pub wants_promise: bool,
+    /// Whether the sender asks for the generation. It asks only hosts that have sent it a vote.
+    pub wants_generation: bool,
 }
 
 /// The answer to a [`RoundProbe`].
@@ -34,6 +41,8 @@ pub struct RoundAnswer {
     pub slots: Option<SlotSet>,
     /// Whether the shard has made the promise.
     pub has_promised: bool,
+    /// The generation in which the set holds, if the probe has asked for it.
+    pub generation: Option<Generation>,
 }
 
 /// An owner asks for the terms of the slots that a [`RoundAnswer`] has lacked. Each later term comes as

@@ -9,7 +9,7 @@
 //!
 //! A plan with ranks has two keys, and the further events of `ranked`. `history` is its only judge.
 //! `shortcuts` has a story for each of its rules, and `replay` those that need a real shard. `rounds` has
-//! the reads, probes and leases of such a plan, and `read_stories` a story for each of their rules.
+//! the reads, probes, votes and leases of such a plan, and `read_stories` a story for each of their rules.
 //!
 //! # Checks
 //!

@@ -13,6 +13,7 @@ use proto::planted::{self, Shortcut};
 use proto::time::Now;
 use redis_commands::program::Outcome;
 use redis_commands::query::{Cost, Query};
+use replication::Vote;
 use smallvec::SmallVec;
 use storage::store::Probe;
 
@@ -76,7 +77,7 @@ impl Core {
         self.now = now;
         self.owner
             .without_effects()
-            .read_local(located, key, None, now)
+            .read_local(located, key, None, None, now)
     }
 
     /// The fast path of a query, one of whose keys was located in this turn. Returns its reply, unless it has to
@@ -164,15 +165,16 @@ impl Core {
     }
 
     /// Takes the entries of some request batches from `bytes`, and serves them. They are mail unless a `peer`
-    /// has sent them. Returns `None` at an invalid entry.
+    /// has sent them, perhaps with its `vote`. Returns `None` at an invalid entry.
     #[inline(never)]
     pub(super) fn serve_request_batches(
         &mut self,
         peer: Option<&NodeName>,
+        vote: Option<Vote>,
         request_batches: &[Mail],
         bytes: &mut &[u8],
     ) -> Option<()> {
-        let may_read = !self.confirms_reads();
+        let may_read = vote.is_some() || !self.confirms_reads();
         let request_batches = request_batches.iter().filter_map(Mail::as_request_batch);
         let mut all_terms = request_batches.flat_map(|it| iter::repeat_n(&it.terms, it.len));
         // The slots of the peer's requests that the shard has not carried out.
@@ -199,7 +201,7 @@ impl Core {
                     // A pipeline that is passed on travels one request at a time, so a claim is quicker.
                     self.owner.hasten(entry.slot, self.now);
                     self.refuse_entry(terms.asker.with_id(entry.id));
-                } else if !(may_read && self.read_entry(entry, located, terms))
+                } else if !(may_read && self.read_entry(entry, located, terms, vote))
                     && self.admit_entry(peer, entry, located, terms)? != Taker::Shard
                     && peer.is_some()
                 {
@@ -216,10 +218,16 @@ impl Core {
     /// Answers a GET or a query straight from the store, unless it has to wait. Its slot needs no check, because
     /// a wrong one changes nothing, and misleads only its sender.
     #[inline(always)]
-    fn read_entry(&mut self, entry: &Entry<'_>, located: &Located, terms: &Terms) -> bool {
+    fn read_entry(
+        &mut self,
+        entry: &Entry<'_>,
+        located: &Located,
+        terms: &Terms,
+        vote: Option<Vote>,
+    ) -> bool {
         match entry.kind {
-            kind::GET => self.may_pass(terms) && self.get_entry(entry, located, terms),
-            kind::CHANGE => self.may_pass(terms) && self.query_entry(entry, located, terms),
+            kind::GET => self.may_pass(terms) && self.get_entry(entry, located, terms, vote),
+            kind::CHANGE => self.may_pass(terms) && self.query_entry(entry, located, terms, vote),
             _ => false,
         }
     }
@@ -231,10 +239,16 @@ impl Core {
     }
 
     #[inline(never)]
-    fn query_entry(&mut self, entry: &Entry<'_>, located: &Located, terms: &Terms) -> bool {
+    fn query_entry(
+        &mut self,
+        entry: &Entry<'_>,
+        located: &Located,
+        terms: &Terms,
+        vote: Option<Vote>,
+    ) -> bool {
         let owner = self.owner.without_effects();
         let Some(outcome) = queries::program_in(entry)
-            .and_then(|it| owner.query_for(terms, (located, &entry.key), it, self.now))
+            .and_then(|it| owner.query_for(terms, (located, &entry.key), it, vote, self.now))
         else {
             return false;
         };
@@ -243,9 +257,15 @@ impl Core {
         true
     }
 
-    fn get_entry(&mut self, entry: &Entry<'_>, located: &Located, terms: &Terms) -> bool {
+    fn get_entry(
+        &mut self,
+        entry: &Entry<'_>,
+        located: &Located,
+        terms: &Terms,
+        vote: Option<Vote>,
+    ) -> bool {
         let owner = self.owner.without_effects();
-        let Some(found) = owner.read_for(terms, located, &entry.key, self.now) else {
+        let Some(found) = owner.read_for(terms, located, &entry.key, vote, self.now) else {
             return false;
         };
         self.outbox

@@ -7,6 +7,7 @@ use proto::doubt::DoubtRules;
 use proto::kademlia::KademliaConfig;
 use proto::message::level::{Format, FormatLevel};
 use redis_commands::budget::Stopwatch;
+use storage::shard::GenerationCounter;
 use storage::store::Eviction;
 
 use super::{Core, CoreConfig};
@@ -45,6 +46,8 @@ pub struct Builder {
     pub has_local_reads: bool,
     /// The part that the shard takes in leases.
     pub leases: Leases,
+    /// The counter that all shards of the process share. Without one, the shard gives no votes.
+    pub generations: Option<GenerationCounter>,
     /// The log may lack writes that this host has acknowledged, so its copies count for no majority
     /// until they are mirrored. Set this at each start until [`Core::has_distrusted`] is true.
     pub is_distrusted: bool,
@@ -100,6 +103,7 @@ impl Builder {
             doubt_rules: DoubtRules::standard(config.log.is_some()),
             has_local_reads: false,
             leases: Leases::Off,
+            generations: None,
             is_distrusted: false,
             founding_rule: None,
             hosts_wanted: None,
@@ -126,6 +130,7 @@ impl Builder {
             core.begin_seconding();
         }
         core.owner.set_eviction(self.eviction);
+        core.owner.count_generations(self.generations);
         core.owner.programs.stopwatch = self.stopwatch;
         core.owner.programs.clock = self.clock;
         core.owner.programs.script_time_max = self.script_time_max;

@@ -62,7 +62,7 @@ pub(super) const fn rules(kind: u8) -> Rules {
         FOUND | LOOKUP_FAILED                   => (Home::Asker, Nothing,  Fate::Lost),
         GET_SUMMARY | GET_DOUBT | ACCEPT_LOSS   => (Home::Named, Nothing,  Fate::Lost),
         PUSH                                    => (Home::Named, Nothing,  Fate::Lost),
-        REQUEST_BATCH                           => (Home::Named, Nothing,  Fate::RequestBatchRefused),
+        REQUEST_BATCH | VOTED_BATCH             => (Home::Named, Nothing,  Fate::RequestBatchRefused),
         COPIES_ASK | LABELLED_ASK | ASK_IN_TERM => (Home::Slot,  Nothing,  Fate::Refused),
         GROUP_ASK | RANKED_ASK                  => (Home::Slot,  Nothing,  Fate::Refused),
         SCAN | EVICT                            => (Home::Slot,  Nothing,  Fate::Lost),
@@ -80,6 +80,6 @@ pub(super) const fn rules(kind: u8) -> Rules {
 pub(super) const fn ends_waits(kind: u8) -> bool {
     matches!(
         kind,
-        kind::ACK | kind::CONFIRMED | kind::ROUND_ANSWER | kind::BATCH
+        kind::ACK | kind::CONFIRMED | kind::ROUND_ANSWER | kind::VOTER_ANSWER | kind::BATCH
     )
 }

@@ -31,7 +31,7 @@ impl Core {
             if let Mail::RequestBatch(first) = first {
                 let mut entries = &parcel.values.0[first.start..];
                 let served =
-                    self.serve_request_batches(None, &rest[..request_batches], &mut entries);
+                    self.serve_request_batches(None, None, &rest[..request_batches], &mut entries);
                 served.expect("another shard has encoded the runs");
             }
             if let Some(other) = mail.nth(request_batches) {

@@ -261,10 +261,12 @@ impl Core {
             }
             PeersOutput::Up {
                 host,
-                features,
+                mut features,
                 is_back,
             } => {
                 if self.peers.is_relayed(&host) {
+                    // The witness may have named the features of an earlier process.
+                    features &= !features::VOTES;
                     self.tell_levels(|levels| levels.handle_link(&host));
                 } else {
                     self.tell_levels(|levels| levels.handle_up(&host));
@@ -299,7 +301,7 @@ impl Core {
     /// A path to a host with these features is up.
     pub(super) fn take_features(&mut self, host: &NodeName, features: u64) {
         let shards = features::shards(features);
-        self.gateway.slot_map.set_shards(host, shards);
+        self.gateway.slot_map.set_features(host, features);
         self.owner.replica.handle_link(host, shards);
         if let Some(roster) = &mut self.roster {
             roster.handle_link(host);

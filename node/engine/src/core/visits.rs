@@ -13,6 +13,7 @@ use proto::planted::{self, Shortcut};
 use proto::time::Now;
 use redis_commands::program::{Outcome, only_command};
 use redis_commands::query::Cost;
+use replication::Vote;
 use smallvec::SmallVec;
 
 use super::Core;
@@ -43,6 +44,8 @@ struct Read<'a> {
     terms: Terms,
     /// Whether it is in the frame of another node's gateway, and not in a request batch of the visitor.
     is_forwarded: bool,
+    /// The vote of that gateway.
+    vote: Option<Vote>,
     /// The program of a query. A GET has none.
     program: Option<&'a [u8]>,
     /// The length of a query's outcome and its cost, once it has run.
@@ -55,13 +58,10 @@ impl Visit {
     /// The visit for a parcel, unless a write or other mail comes before its first read. This needs no lock.
     #[must_use]
     pub fn of(visitor: &Core, parcel: &Parcel) -> Option<Self> {
-        // Each read would need a round, which only a turn of the owner begins.
-        if visitor.confirms_reads() {
-            return None;
-        }
+        let needs_votes = visitor.confirms_reads();
         let (mut mails, mut reads) = (0, 0);
         for mail in &parcel.mail {
-            match count_reads(mail, parcel) {
+            match count_reads(mail, parcel, needs_votes) {
                 Some(count) if reads + count <= READS_MAX => reads += count,
                 _ => break,
             }
@@ -141,17 +141,27 @@ impl Core {
             return false;
         }
         for mail in &parcel.mail[..visit.mails] {
-            let (terms, bytes, len) = match mail {
+            let (terms, bytes, len, vote) = match mail {
                 // The gateway here may hold an earlier write of the same client.
                 Mail::RequestBatch(_) if self.gateway.may_hold_own(now) => return false,
                 Mail::RequestBatch(request_batch) => (
                     request_batch.terms,
                     &parcel.values.0[request_batch.start..],
                     request_batch.len,
+                    None,
                 ),
                 Mail::Frame { from, .. } if self.peers.is_shut_out(from, now.mono) => return false,
-                Mail::Frame { reply, body, .. } => {
-                    (self.terms(Asker::Gateway(*reply)), &body[..], READS_MAX)
+                Mail::Frame {
+                    reply,
+                    from,
+                    header,
+                    body,
+                    ..
+                } => {
+                    let (entries, vote) =
+                        request_batch::split(header.kind, body).expect("its reads were counted");
+                    let terms = self.terms(Asker::Gateway(*reply));
+                    (terms, entries, READS_MAX, self.owner.vote_of(from, vote))
                 }
                 _ => continue,
             };
@@ -161,6 +171,7 @@ impl Core {
                     key: entry.key,
                     terms: terms.with_id(entry.id),
                     is_forwarded: matches!(mail, Mail::Frame { .. }),
+                    vote,
                     program: queries::program_in(&entry),
                     outcome: Default::default(),
                 });
@@ -179,9 +190,9 @@ impl Core {
         outcomes.clear();
         reads.iter_mut().all(|read| {
             let steps = match read.program {
-                None => owner.quiet_read_bytes(&read.located, &read.key, now),
+                None => owner.quiet_read_bytes(&read.located, &read.key, read.vote, now),
                 Some(program) => owner
-                    .query_quietly((&read.located, &read.key), program, now)
+                    .query_quietly((&read.located, &read.key), program, read.vote, now)
                     .map(|(outcome, cost)| {
                         outcomes.extend_from_slice(outcome);
                         read.outcome = (outcome.len(), cost);
@@ -203,11 +214,11 @@ impl Core {
             if read.program.is_some() {
                 let (bytes, cost) = read.outcome;
                 let outcome = outcomes.split_off(..bytes).expect("the query has run");
-                visited.count_query(Some(&read.terms), cost, now);
+                visited.count_query(Some(&read.terms), read.vote, cost, now);
                 self.outbox
                     .answer(read.terms.asker, &Outcome::answer(outcome));
             } else {
-                let found = visited.read_for(&read.terms, &read.located, &read.key, now);
+                let found = visited.read_for(&read.terms, &read.located, &read.key, read.vote, now);
                 self.outbox.answer(
                     read.terms.asker,
                     &show(found.expect("the owner has admitted the read")),
@@ -226,28 +237,29 @@ impl Core {
         assert_eq!(
             visited.replica.wants_round(),
             wanted_round,
-            "a visit renews no lease"
+            "a visit asks for no round"
         );
     }
 }
 
-/// The number of GETs and queries in a mail; `None` if it may change its receiver.
-fn count_reads(mail: &Mail, parcel: &Parcel) -> Option<usize> {
+/// The number of GETs and queries in a mail; `None` if it may change its receiver. In a ring that `needs_votes`, so does
+/// a read without one, because only a turn of the owner begins a round.
+fn count_reads(mail: &Mail, parcel: &Parcel, needs_votes: bool) -> Option<usize> {
     let is_read = |entry: Entry<'_>| {
         entry.kind == kind::GET || queries::program_in(&entry).and_then(only_command).is_some()
     };
     match mail {
-        Mail::RequestBatch(request_batch) => request_batch
+        Mail::RequestBatch(request_batch) if !needs_votes => request_batch
             .entries(&parcel.values)
             .all(is_read)
             .then_some(request_batch.len),
         // The owner gets a malformed request batch as mail, and closes its link.
-        Mail::Frame { header, body, .. }
-            if header.kind == kind::REQUEST_BATCH && body.len() <= batch::BYTES_MAX =>
-        {
-            let (rest, mut count) = (&mut &body[..], 0);
+        Mail::Frame { header, body, .. } if kind::is_request_batch(header.kind) => {
+            let (mut rest, vote) = request_batch::split(header.kind, body)?;
+            (vote.is_some() || !needs_votes).then_some(())?;
+            let mut count = 0;
             while !rest.is_empty() {
-                let entry = Entry::take(rest).filter(|it| ids::is_batched(it.id))?;
+                let entry = Entry::take(&mut rest).filter(|it| ids::is_batched(it.id))?;
                 count += is_read(entry).then_some(1)?;
             }
             Some(count)

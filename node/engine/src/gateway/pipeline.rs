@@ -132,12 +132,14 @@ impl Gateway {
     /// The other requests of the frame are then sent anew.
     pub(crate) fn wants(&mut self, frame: &Frame<'_>, to: &NodeName, cx: &mut Context<'_>) -> bool {
         let kind = frame.header.kind;
-        if kind != kind::REQUEST_BATCH {
+        if !kind::is_request_batch(kind) {
             let is_request = kind::is_on_key(kind) || kind == kind::LOOKUP;
             return !is_request || self.waiting_for(frame.header.request, to).is_some();
         }
         let ids = Vec::from_iter(request_batch::entries(frame.body).map(|it| it.id));
-        let is_up = self.slot_map.has(to);
+        // The new link may lead to a program that takes no votes.
+        let is_up =
+            (self.slot_map.get(to)).is_some_and(|it| it.takes_votes || kind != kind::VOTED_BATCH);
         let waits = |&id: &_| {
             self.request_batches.member(id).is_some() || self.waiting_for(id, to).is_some()
         };

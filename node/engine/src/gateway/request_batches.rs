@@ -23,7 +23,6 @@ use super::order::OrderingKey;
 use super::pipeline::FIRST_ROUTE;
 use super::{Context, Gateway, add_route, is_for_broker};
 use crate::ids::{DIRECT, TAG_BATCHED, TAG_MEMBER};
-use crate::outbox::Outbox;
 use crate::request::{Asker, StringReaders};
 
 #[derive(Default)]
@@ -238,7 +237,7 @@ impl Gateway {
     }
 
     /// Sends the request batches that have not left.
-    pub(super) fn send_batches(&mut self, outbox: &mut Outbox) {
+    pub(super) fn send_batches(&mut self, cx: &mut Context<'_>) {
         let (requests, request_batches) = (self.len(), &mut self.request_batches);
         while let Some(request_batch) = request_batches
             .request_batches
@@ -254,9 +253,16 @@ impl Gateway {
                 );
             }
             // A host that is down by now has lost its requests already.
-            if self.slot_map.has(&request_batch.host) {
-                let out = outbox.frames_to(&request_batch.host);
+            if let Some(host) = self.slot_map.get(&request_batch.host) {
+                let out = cx.outbox.frames_to(&host.name);
+                let start = out.len();
                 out.extend_from_slice(&request_batch.frame);
+                // The vote is read only now, because it has to be later than the arrival of the last request.
+                if host.takes_votes
+                    && let Some(vote) = cx.owner.own_vote()
+                {
+                    request_batch::add_vote(out, start, vote);
+                }
             }
             request_batches.unsent += 1;
             // Only members need the buffer once it has left.

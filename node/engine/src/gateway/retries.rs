@@ -69,7 +69,7 @@ impl Gateway {
     /// it may have passed them on.
     pub(crate) fn handle_down(&mut self, host: &NodeName, is_dead: bool, cx: &mut Context<'_>) {
         // This forgets the peer's open request batches too.
-        self.slot_map.set_shards(host, 0);
+        self.slot_map.set_features(host, 0);
         self.sending.remove(host);
         for index in self.operations_at(host, cx.router) {
             let operation = self.operations.at(index);

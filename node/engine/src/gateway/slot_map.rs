@@ -2,6 +2,7 @@
 //! It spares a request the searches in the routing view and the arc cache.
 
 use proto::chord::Router;
+use proto::features;
 use proto::peer::NodeName;
 use proto::slot::{SLOTS, Slot};
 use storage::store::prefetch;
@@ -17,14 +18,16 @@ pub(crate) struct SlotMap {
 
 pub(super) struct Host {
     pub(super) name: NodeName,
+    pub(super) takes_votes: bool,
     /// The number of the last request batch for each of its shards. Further requests may join that batch until it is
     /// sent.
     pub(super) request_batches: Vec<Option<u64>>,
 }
 
 impl SlotMap {
-    /// Takes the number of a host's shards when a path to it is up. With 0, the host is forgotten.
-    pub(crate) fn set_shards(&mut self, name: &NodeName, shards: u8) {
+    /// Takes the features of a host when a path to it is up. With 0, the host is forgotten.
+    pub(crate) fn set_features(&mut self, name: &NodeName, features: u64) {
+        let shards = features::shards(features);
         if let Some(place) = self.place(name) {
             self.hosts.swap_remove(place);
             // The removal has given another host this place, so the cached places could name the wrong host.
@@ -33,6 +36,7 @@ impl SlotMap {
         if shards > 0 {
             self.hosts.push(Host {
                 name: name.clone(),
+                takes_votes: features & features::VOTES != 0,
                 request_batches: vec![None; shards.into()],
             });
         }
@@ -40,6 +44,16 @@ impl SlotMap {
 
     pub(super) fn place(&self, name: &NodeName) -> Option<usize> {
         self.hosts.iter().position(|it| it.name == *name)
+    }
+
+    /// The host with this name, if a path to it is up.
+    pub(super) fn get(&self, name: &NodeName) -> Option<&Host> {
+        self.hosts.iter().find(|it| it.name == *name)
+    }
+
+    /// Whether a path to a host is up, and the host has the feature of votes.
+    pub(crate) fn takes_votes(&self, name: &NodeName) -> bool {
+        self.get(name).is_some_and(|it| it.takes_votes)
     }
 
     /// Whether a path to a host is up.

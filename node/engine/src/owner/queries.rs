@@ -10,8 +10,10 @@ use proto::time::Now;
 use redis_commands::program::Outcome;
 use redis_commands::query::{Cost, Query, Words};
 use redis_commands::view::View;
+use replication::Vote;
 use storage::store::Probe;
 
+use super::reads::is_proven;
 use super::{Located, Owner};
 use crate::request::Terms;
 
@@ -45,9 +47,9 @@ impl Owner {
         query: &Query<'_>,
         now: Now,
     ) -> Option<(&[u8], Cost)> {
-        self.may_read_now(located, key, now).then_some(())?;
+        self.may_read_now(located, key, None, now).then_some(())?;
         let cost = self.run_query(located, key, query, now)?;
-        self.count_query(None, cost, now);
+        self.count_query(None, None, cost, now);
         Some((&self.queries.reply, cost))
     }
 
@@ -57,11 +59,12 @@ impl Owner {
         terms: &Terms,
         (located, key): (&Located, &Key),
         program: &[u8],
+        vote: Option<Vote>,
         now: Now,
     ) -> Option<&[u8]> {
-        self.may_read_now(located, key, now).then_some(())?;
-        let cost = self.run_encoded(located, key, program, now)?;
-        self.count_query(Some(terms), cost, now);
+        self.may_read_now(located, key, vote, now).then_some(())?;
+        let cost = self.run_encoded(located, key, program, vote, now)?;
+        self.count_query(Some(terms), vote, cost, now);
         Some(&self.queries.outcome)
     }
 
@@ -71,20 +74,28 @@ impl Owner {
         &mut self,
         (located, key): (&Located, &Key),
         program: &[u8],
+        vote: Option<Vote>,
         now: Now,
     ) -> Option<(&[u8], Cost)> {
-        self.may_read_quietly(located, key, now).then_some(())?;
-        let cost = self.run_encoded(located, key, program, now)?;
+        self.may_read_quietly(located, key, vote, now)
+            .then_some(())?;
+        let cost = self.run_encoded(located, key, program, vote, now)?;
         Some((&self.queries.outcome, cost))
     }
 
     /// Counts a query that is answered. That of another shard or node has `terms`.
     #[inline]
-    pub(crate) fn count_query(&mut self, terms: Option<&Terms>, cost: Cost, now: Now) {
+    pub(crate) fn count_query(
+        &mut self,
+        terms: Option<&Terms>,
+        vote: Option<Vote>,
+        cost: Cost,
+        now: Now,
+    ) {
         let [misses, hits] = cost.reads;
         self.counters.gets += misses + hits;
         self.counters.hits += hits;
-        self.counters.leased_reads += u64::from(self.must_confirm(false));
+        self.counters.count_proof(self.must_confirm(false), vote);
         match terms {
             Some(terms) => self.counters.count_answer(terms, false, false, now),
             None => self.counters.latencies.reads.record_at_once(),
@@ -96,10 +107,12 @@ impl Owner {
         located: &Located,
         key: &Key,
         program: &[u8],
+        vote: Option<Vote>,
         now: Now,
     ) -> Option<Cost> {
         let words = &mut Words::new();
         let cost = self.run_query(located, key, &Query::decode(program, words)?, now)?;
+        is_proven(vote, cost.has_missed).then_some(())?;
         let Queries { reply, outcome, .. } = &mut self.queries;
         outcome.clear();
         Outcome::encode_reply(reply, outcome);

@@ -6,10 +6,13 @@
 
 use proto::key::Key;
 use proto::label::Kind;
+use proto::message::round::Generation;
 use proto::message::{Answer, FailureCode, Request};
+use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
 use proto::time::Now;
+use replication::Vote;
 use storage::store::Probe;
 use storage::store::record::RecordRef;
 
@@ -21,13 +24,14 @@ use crate::request::{Asker, Terms, failure};
 impl Owner {
     /// The fast path of a read. It succeeds if this shard has the key's slot, and the read need not wait.
     /// Its only effect is that a round may become due. The read of another shard or node has `terms`, and
-    /// succeeds only if its answer needs no room.
+    /// succeeds only if its answer needs no room. That of another node may have its `vote`.
     #[inline(always)]
     pub(crate) fn read_local(
         &mut self,
         located: &Located,
         key: &Key,
         terms: Option<&Terms>,
+        vote: Option<Vote>,
         now: Now,
     ) -> LocalRead<'_> {
         let probe = match located.prepared {
@@ -35,19 +39,21 @@ impl Owner {
             Prepared::Near(slot) => return LocalRead::Near(slot),
             Prepared::Elsewhere(slot) => return LocalRead::Elsewhere(slot),
         };
-        if !self.may_read_now(located, key, now) {
+        if !self.may_read_now(located, key, vote, now) {
             return LocalRead::Pending;
         }
-        let is_leased = self.must_confirm(false);
+        let is_confirmed = self.must_confirm(false);
         let found = self.shard.read(probe, key, now);
-        if found.is_some_and(|it| match terms {
-            Some(_) => it.value.len() > self.room.short_bytes,
-            None => it.kind != Kind::String || !self.room.take_local(it.value.len()),
-        }) {
+        if !is_proven(vote, found.is_none())
+            || found.is_some_and(|it| match terms {
+                Some(_) => it.value.len() > self.room.short_bytes,
+                None => it.kind != Kind::String || !self.room.take_local(it.value.len()),
+            })
+        {
             return LocalRead::Pending;
         }
         self.evictor.recency.touch(probe, now);
-        self.counters.leased_reads += u64::from(is_leased);
+        self.counters.count_proof(is_confirmed, vote);
         self.counters.count_get(found.is_some());
         match terms {
             Some(terms) => self.counters.count_answer(terms, false, false, now),
@@ -64,9 +70,10 @@ impl Owner {
         terms: &Terms,
         located: &Located,
         key: &Key,
+        vote: Option<Vote>,
         now: Now,
     ) -> Option<Option<RecordRef<'_>>> {
-        match self.read_local(located, key, Some(terms), now) {
+        match self.read_local(located, key, Some(terms), vote, now) {
             LocalRead::Value(record) => Some(Some(record)),
             LocalRead::Absent => Some(None),
             LocalRead::Pending | LocalRead::Near(_) | LocalRead::Elsewhere(_) => None,
@@ -75,31 +82,59 @@ impl Owner {
 
     /// The length of a value, if [`Owner::read_for`] would succeed and only count the read.
     #[inline]
-    pub(crate) fn quiet_read_bytes(&self, located: &Located, key: &Key, now: Now) -> Option<usize> {
-        self.may_read_quietly(located, key, now).then_some(())?;
+    pub(crate) fn quiet_read_bytes(
+        &self,
+        located: &Located,
+        key: &Key,
+        vote: Option<Vote>,
+        now: Now,
+    ) -> Option<usize> {
+        self.may_read_quietly(located, key, vote, now)
+            .then_some(())?;
         let found = self.shard.read(located.probe()?, key, now);
-        Some(found.map_or(0, |it| it.value.len())).filter(|it| *it <= self.room.short_bytes)
+        let bytes = found.map_or(0, |it| it.value.len());
+        (is_proven(vote, found.is_none()) && bytes <= self.room.short_bytes).then_some(bytes)
     }
 
     /// Whether this shard serves a key, and its committed value may be shown at once. A round may become due.
     #[inline(always)]
-    pub(super) fn may_read_now(&mut self, located: &Located, key: &Key, now: Now) -> bool {
+    pub(super) fn may_read_now(
+        &mut self,
+        located: &Located,
+        key: &Key,
+        vote: Option<Vote>,
+        now: Now,
+    ) -> bool {
         let Some(probe) = located.probe() else {
             return false;
         };
         let slot = || located.slot.unwrap_or_else(|| key.slot());
-        (!self.must_confirm(false) || self.replica.use_lease(slot(), now))
-            && !self.is_read_held(probe, key, located.slot)
+        let is_confirmed = !self.must_confirm(false)
+            || match vote {
+                Some(vote) => self.replica.use_vote(slot(), vote),
+                None => self.replica.use_lease(slot(), now),
+            };
+        is_confirmed && !self.is_read_held(probe, key, located.slot)
     }
 
     /// Whether [`Owner::may_read_now`] would be true, and make no round due.
     #[inline(always)]
-    pub(super) fn may_read_quietly(&self, located: &Located, key: &Key, now: Now) -> bool {
+    pub(super) fn may_read_quietly(
+        &self,
+        located: &Located,
+        key: &Key,
+        vote: Option<Vote>,
+        now: Now,
+    ) -> bool {
         let (Some(probe), Some(slot)) = (located.probe(), located.slot) else {
             return false;
         };
-        (!self.must_confirm(false) || self.replica.has_fresh_lease(slot, now))
-            && !self.is_read_held(probe, key, located.slot)
+        let is_confirmed = !self.must_confirm(false)
+            || match vote {
+                Some(vote) => self.replica.is_voted(slot, vote),
+                None => self.replica.has_fresh_lease(slot, now),
+            };
+        is_confirmed && !self.is_read_held(probe, key, located.slot)
     }
 
     /// Whether a read may have to wait for a write of its key, or for earlier reads of its slot.
@@ -232,6 +267,25 @@ impl Owner {
         self.replica.protocol().confirms_reads() && (is_write || !self.reads_locally)
     }
 
+    /// Whether each read needs a round or a vote.
+    #[inline]
+    pub(crate) const fn confirms_reads(&self) -> bool {
+        self.must_confirm(false) && !self.replica.uses_leases()
+    }
+
+    /// The vote of this host for all requests that have arrived so far.
+    pub(crate) fn own_vote(&self) -> Option<Generation> {
+        self.confirms_reads().then(|| self.shard.generation())?
+    }
+
+    /// The vote in the request batch of a host, if this shard has a use for it. It serves only that one attempt of the
+    /// reads, so no read that waits or is repeated may keep it.
+    #[inline]
+    pub(crate) fn vote_of(&self, host: &NodeName, sent: Option<Generation>) -> Option<Vote> {
+        self.replica
+            .vote_of(host, sent.filter(|_| self.confirms_reads())?)
+    }
+
     /// Whether a lease covers a read of a slot.
     #[inline(always)]
     pub(super) fn use_lease(&mut self, slot: Slot, now: Now) -> bool {
@@ -340,4 +394,11 @@ impl Owner {
     fn is_known(&self, key: &Key) -> bool {
         !self.replica.protocol().logs_memberships() || self.serves(|| key.slot())
     }
+}
+
+/// Whether the proof of a read covers what it has found. A vote is older than the read, so it proves no absence: the
+/// value may have expired here since, after a later owner has extended its lifetime.
+#[inline(always)]
+pub(super) const fn is_proven(vote: Option<Vote>, has_missed: bool) -> bool {
+    vote.is_none() || !has_missed
 }

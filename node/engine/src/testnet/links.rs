@@ -201,7 +201,7 @@ impl TestNet {
         for Frame { header, bytes, .. } in whole(&mem::take(&mut sent.frames)) {
             if !delays(sent.from, header.kind) {
                 sent.frames.extend(bytes);
-            } else if kind::is_on_key(header.kind) || header.kind == kind::REQUEST_BATCH {
+            } else if kind::is_on_key(header.kind) || kind::is_request_batch(header.kind) {
                 let frames = bytes.to_vec();
                 self.delayed_requests.push(Sent { frames, ..*sent });
             }

@@ -1,6 +1,6 @@
-//! The way of a read through its round or its lease, and the answers to the probes of other owners.
+//! The way of a read through its round, its lease or its vote, and the answers to the probes of other owners.
 //!
-//! Without a round or a lease, an owner that has been replaced would answer with old values (docs/design/reads.md).
+//! Without one of these, an owner that has been replaced would answer with old values (docs/design/reads.md).
 //!
 //! A change of a slot's route or term only notes that its waiting reads have to move. So the methods call
 //! `settle_reads` before they add or judge reads. Otherwise a former quorum could confirm a read, or a new read could
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use proto::message::ReplyTo;
 use proto::message::copies::Response;
-use proto::message::round::{Confirmed, Probes, RoundAnswer, RoundProbe};
+use proto::message::round::{Confirmed, Generation, Probes, RoundAnswer, RoundProbe};
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
@@ -20,8 +20,8 @@ use proto::time::Now;
 use super::Replica;
 use crate::copies::Copies;
 use crate::output::about_slot;
-use crate::rounds::Question;
-use crate::stream::route::PeerId;
+use crate::rounds::{Question, Vote};
+use crate::stream::route::{PeerId, QuorumId};
 
 impl Replica {
     /// Makes promises to the owners that ask for them, and reads from leases if it `uses_leases`. Call
@@ -41,8 +41,7 @@ impl Replica {
     #[inline(always)]
     pub fn use_lease(&mut self, slot: Slot, now: Now) -> bool {
         self.uses_leases() && self.is_serving(slot) && {
-            self.settle_reads();
-            let quorum = self.slots.routed(slot, &mut self.host).route().read_quorum;
+            let quorum = self.read_quorum(slot);
             self.host.rounds.use_lease(quorum, slot, now.mono)
         }
     }
@@ -51,12 +50,47 @@ impl Replica {
     /// it cannot send the probe that renews a lease.
     #[inline]
     pub fn has_fresh_lease(&self, slot: Slot, now: Now) -> bool {
-        let (rounds, row) = (&self.host.rounds, self.slots.stream(slot));
-        let route = row.and_then(|it| it.route_in(self.host.reach.route_version.0));
-        self.uses_leases()
-            && self.is_serving(slot)
-            && !rounds.has_moves()
-            && route.is_some_and(|it| rounds.has_fresh_lease(it.read_quorum, slot, now.mono))
+        let is_fresh = |quorum| self.host.rounds.has_fresh_lease(quorum, slot, now.mono);
+        self.uses_leases() && self.settled_read_quorum(slot).is_some_and(is_fresh)
+    }
+
+    /// The vote that a host has sent with its requests, unless that host has never had a copy from this shard.
+    #[must_use]
+    pub fn vote_of(&self, host: &NodeName, generation: Generation) -> Option<Vote> {
+        let peer = self.host.outbox.senders.find(host)?;
+        Some(Vote { peer, generation })
+    }
+
+    /// Whether a vote confirms a read that has come with it, which then needs no round. This may make a round due.
+    #[inline]
+    pub fn use_vote(&mut self, slot: Slot, vote: Vote) -> bool {
+        self.is_serving(slot) && {
+            let quorum = self.read_quorum(slot);
+            self.host.rounds.use_vote(quorum, slot, vote)
+        }
+    }
+
+    /// Whether [`Replica::use_vote`] would succeed, and change nothing.
+    #[inline]
+    pub fn is_voted(&self, slot: Slot, vote: Vote) -> bool {
+        let is_voted = |quorum| self.host.rounds.is_voted(quorum, slot, vote);
+        self.settled_read_quorum(slot).is_some_and(is_voted)
+    }
+
+    #[inline(always)]
+    fn read_quorum(&mut self, slot: Slot) -> QuorumId {
+        self.settle_reads();
+        self.slots.routed(slot, &mut self.host).route().read_quorum
+    }
+
+    /// The [`Replica::read_quorum`] of a slot that this host serves, if that call would change nothing.
+    #[inline(always)]
+    fn settled_read_quorum(&self, slot: Slot) -> Option<QuorumId> {
+        let route = self
+            .slots
+            .stream(slot)?
+            .route_in(self.host.reach.route_version.0)?;
+        (self.is_serving(slot) && !self.host.rounds.has_moves()).then_some(route.read_quorum)
     }
 
     /// Makes a request on a slot that this host serves wait for a majority, or for a lease if it
@@ -156,6 +190,10 @@ impl Replica {
             epoch,
             slots,
             has_promised,
+            generation: probe
+                .wants_generation
+                .then(|| copies.generation())
+                .flatten(),
         }
     }
 

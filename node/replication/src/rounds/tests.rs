@@ -86,6 +86,43 @@ fn the_reads_of_a_lost_peer_move_to_the_others_or_end_with_their_term() {
     assert_eq!(rig.rounds.awaited().count(), 0);
 }
 
+#[test]
+fn a_vote_counts_for_the_slots_in_the_set_of_its_generation() {
+    let mut rig = Rig::new(&[(&[0, 1], 1)]);
+    assert!(!rig.vote(1, 5, 0), "the set is not known");
+    rig.read(0);
+    assert_eq!(rig.send(), [(1, None)], "the round asks the gateway");
+    assert_eq!(rig.answer(1, &[0]), [0]);
+    assert!(rig.vote(1, 5, 0) && !rig.rounds.is_wanted());
+    for (peer, generation, slot) in [(1, 6, 0), (1, 4, 0), (1, 5, 1), (0, 5, 0), (2, 5, 0)] {
+        assert!(!rig.vote(peer, generation, slot));
+    }
+}
+
+#[test]
+fn a_vote_alone_is_too_little_for_five_copies_and_for_a_group_without_its_host() {
+    let cases: [&[(&[u32], usize)]; 2] = [&[(&[0, 1, 2], 2)], &[(&[0, 1], 1), (&[0, 2], 1)]];
+    for majorities in cases {
+        let mut rig = Rig::new(majorities);
+        let id = rig.rounds.voters.find(PeerId(1), 0).unwrap();
+        rig.rounds.voters[id].gives_votes = true;
+        rig.answer(1, &[0]);
+        assert_eq!(rig.rounds.voters[id].generation, Some(Generation(5)));
+        assert!(!rig.vote(1, 5, 0) && !rig.rounds.is_wanted());
+    }
+}
+
+#[test]
+fn a_new_link_voids_the_votes_of_the_former_process() {
+    let mut rig = Rig::new(&[(&[0], 1)]);
+    rig.vote(0, 5, 0);
+    rig.send();
+    rig.answer(0, &[0]);
+    assert!(rig.vote(0, 5, 0));
+    rig.rounds.handle_new_link(PeerId(0));
+    assert!(!rig.vote(0, 5, 0));
+}
+
 /// An owner whose slots all have one quorum. The ticket of a read is the number of its slot.
 struct Rig {
     rounds: Rounds,
@@ -115,6 +152,12 @@ impl Rig {
         );
     }
 
+    fn vote(&mut self, peer: u32, generation: u64, slot: u16) -> bool {
+        let (peer, generation) = (PeerId(peer), Generation(generation));
+        self.rounds
+            .use_vote(self.quorum, Slot::new(slot), Vote { peer, generation })
+    }
+
     /// The peers that are asked, each with the slots that its probe names.
     fn send(&mut self) -> Vec<(u32, Option<Vec<u16>>)> {
         self.rounds.send(|_| false, |_| Term::default());
@@ -139,6 +182,9 @@ impl Rig {
             epoch: None,
             slots: Some(slots.iter().copied().map(Slot::new).collect()),
             has_promised: false,
+            generation: self.rounds.voters[voter]
+                .gives_votes
+                .then_some(Generation(5)),
         };
         let mut ended = Vec::new();
         self.rounds

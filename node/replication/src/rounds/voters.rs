@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Index, IndexMut};
 use std::time::Duration;
 
-use proto::message::round::RoundAnswer;
+use proto::message::round::{Generation, RoundAnswer};
 use proto::planted::{self, Shortcut};
 use proto::slot::{Slot, SlotSet};
 
@@ -40,6 +40,10 @@ pub(super) struct Voter {
     pub(super) epoch: Option<u64>,
     /// The slots for which the peer has confirmed this shard's terms.
     slots: SlotSet,
+    /// The generation of the peer in which `slots` holds. A vote with this generation is as good as a new answer.
+    pub(super) generation: Option<Generation>,
+    /// Whether the peer has sent a vote. Only then is its generation of use.
+    pub(super) gives_votes: bool,
     pub(super) leased_until: Duration,
     /// The last probe, and those without an answer.
     pub(super) asked: Probe,
@@ -148,7 +152,7 @@ impl Voter {
             return false;
         }
         self.answered = self.answered.max(answer.round);
-        self.epoch = answer.epoch;
+        (self.epoch, self.generation) = (answer.epoch, answer.generation);
         if let Some(slots) = answer.slots {
             self.slots = slots;
         }
@@ -180,8 +184,10 @@ impl Voter {
         Some(probe)
     }
 
-    pub(super) fn forget_probes(&mut self) {
+    /// A new link carries none of the open probes, and may lead to another process while the former one still votes.
+    pub(super) fn handle_new_link(&mut self) {
         self.open.clear();
+        self.generation = None;
     }
 
     /// Ends the lease, and those that the open probes would bring. The next probe frees the peer from its promises, so

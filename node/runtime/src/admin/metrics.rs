@@ -399,7 +399,7 @@ fn counters_of_copies() -> [Row; 11] {
 }
 
 #[rustfmt::skip]
-fn counters() -> [Row; 70] {
+fn counters() -> [Row; 71] {
     [
         ("api_connections", "Connections of clients accepted", None, |c| c.api.connections),
         ("resp_commands", "Commands of Redis clients", None, |c| c.api.commands),
@@ -467,6 +467,7 @@ fn counters() -> [Row; 70] {
             c.shard.dropped_writes
         }),
         ("store_leased_reads", "Reads that a lease has covered, so that they asked no other host", None, |c| c.counters.leased_reads),
+        ("store_voted_reads", "Reads that the vote of their gateway has confirmed, so that they needed no round", None, |c| c.counters.voted_reads),
         ("store_confirmed_reads", "Reads, and writes without effect, that waited for a round of a majority", None, |c| c.counters.confirmed_reads),
         ("store_waited_reads", "Reads that waited for a write of their key", None, |c| {
             c.counters.waited_reads

@@ -583,7 +583,7 @@ fn requests_in(frame: &Frame<'_>) -> usize {
         kind::BATCH => {
             (frame.body.len() / (HEADER_BYTES + KEY_BYTES)).clamp(1, batch::REQUESTS_MAX)
         }
-        kind::REQUEST_BATCH => {
+        kind::REQUEST_BATCH | kind::VOTED_BATCH => {
             (frame.body.len() / request_batch::HEAD_BYTES).clamp(1, batch::REQUESTS_MAX)
         }
         _ => 1,

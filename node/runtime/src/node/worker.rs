@@ -18,6 +18,7 @@ use monoio::{FusionRuntime, time};
 use proto::chord::Seconding;
 use replication::Booker;
 use storage::pool::Lender;
+use storage::shard::GenerationCounter;
 use storage::shard::Phase;
 use storage::wal::cipher::Encryption;
 use storage::wal::recovery::{FoundFile, RecoveryError, RecoveryReport};
@@ -46,6 +47,7 @@ pub(crate) struct Worker {
     /// The node's pool of memory, if it has several shards.
     pub(crate) lender: Option<Lender>,
     pub(crate) booker: Booker,
+    pub(crate) generations: GenerationCounter,
     /// The I/O driver that the probe found.
     pub(crate) choice: DriverChoice,
     /// The CPU to pin the thread to if it polls, which needs io_uring.
@@ -144,6 +146,7 @@ impl Worker {
             stored: go.stored,
             seconding: go.seconding,
             is_distrusted: go.is_distrusted,
+            generations: Some(self.generations),
             ..builder(self.core, &self.current.config)
         }
         .build();

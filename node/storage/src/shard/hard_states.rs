@@ -11,11 +11,13 @@ mod ties;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use proto::membership::HardState;
+use proto::message::round::Generation;
 use proto::rank::Rank;
 use proto::slot::{SLOTS, Slot, SlotSet};
 
 use self::positions::Positions;
 use self::table::{Ranked, Table};
+pub use self::ties::GenerationCounter;
 use super::{Backing, Shard};
 use crate::store::record::Record;
 use crate::wal::entry::Entry;
@@ -72,6 +74,18 @@ impl Shard {
     /// that changes whenever they do.
     pub fn tied_slots(&self, tie: u64) -> Option<(u64, &SlotSet)> {
         self.hard_states.table.ties.get(tie)
+    }
+
+    /// Raises this counter from now on, before a slot leaves any of the [`Shard::tied_slots`].
+    pub fn count_generations(&mut self, counter: Option<GenerationCounter>) {
+        self.hard_states.table.ties.generations = counter;
+    }
+
+    /// The present generation of the process, if it counts them.
+    #[must_use]
+    pub fn generation(&self) -> Option<Generation> {
+        let counter = self.hard_states.table.ties.generations.as_ref();
+        counter.map(GenerationCounter::read)
     }
 
     /// Whether any slot has a membership.

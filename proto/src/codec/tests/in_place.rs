@@ -6,7 +6,7 @@ use crate::message::group::OwnerTerm;
 use crate::message::stream::Streamed;
 use crate::rank::Rank;
 
-pub(super) fn samples() -> [Vec<u8>; 5] {
+pub(super) fn samples() -> [Vec<u8>; 6] {
     let (mut requests, mut answers, mut reminders) = (Vec::new(), Vec::new(), Vec::new());
     let key = Key::from_name(LONG_NAME);
     request_batch::begin(&mut requests, ID);
@@ -15,6 +15,8 @@ pub(super) fn samples() -> [Vec<u8>; 5] {
     request_batch::append(&mut requests, RequestId(2), batch::FOLLOWS, &put);
     batch::close(&mut requests, 0);
     batch::set_room(&mut requests, 8192);
+    let mut voted = requests.clone();
+    request_batch::add_vote(&mut voted, 0, crate::message::round::Generation(0x0102));
 
     batch::begin(&mut answers, ID);
     encode(&mut answers, RequestId(1), &Message::NotOwner);
@@ -28,6 +30,7 @@ pub(super) fn samples() -> [Vec<u8>; 5] {
         append(false),
         append(true),
         requests,
+        voted,
         answers,
         join_slots(&reminders, 5),
     ]

@@ -70,6 +70,7 @@ pub(super) fn samples() -> Vec<Message<'static>> {
                 tie: 9,
                 epoch,
                 wants_promise,
+                wants_generation: false,
             })
         }),
     );
@@ -83,9 +84,20 @@ pub(super) fn samples() -> Vec<Message<'static>> {
                 epoch: Some(0),
                 slots,
                 has_promised: true,
+                generation: None,
             })
         }),
     );
+    samples.push(Message::RoundAnswer(RoundAnswer {
+        round: 1,
+        tie: 2,
+        shard: 3,
+        shards: 4,
+        epoch: Some(0),
+        slots: None,
+        has_promised: true,
+        generation: Some(crate::message::round::Generation(0x0102)),
+    }));
     samples.extend([false, true].map(|is_disk_hung| {
         Message::Report(Report {
             vitals: Vitals {

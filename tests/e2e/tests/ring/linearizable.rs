@@ -26,6 +26,7 @@ fn commands_on_several_keys_are_atomic() {
 fn reads_and_writes_keep_their_order() {
     let hosts = Hosts::start();
     a_long_pipeline_of_confirmed_reads_keeps_its_order_without_errors(&hosts);
+    reads_through_another_host_need_no_round(&hosts);
     a_write_whose_answer_is_lost_does_not_undo_the_next_one(&hosts);
 }
 
@@ -190,6 +191,38 @@ fn a_long_pipeline_of_confirmed_reads_keeps_its_order_without_errors(hosts: &Hos
             .position(|(got, it)| got != it);
         assert_eq!((replies.len(), wrong), (expected.len(), None));
     }
+}
+
+fn reads_through_another_host_need_no_round(hosts: &Hosts) {
+    let ([key, absent], mut client) = (hosts.keys(), hosts.client(B));
+    let counts = || {
+        let page = hosts.ring.nodes[A].page("/metrics");
+        ["voted", "confirmed", "leased"].map(|it| {
+            page.metric(&format!("chordite_store_{it}_reads_total"))
+                .unwrap() as u64
+        })
+    };
+    hosts.answer(A, &["SET", &key, "held"]);
+    // The first read fetches the gateway's set, and so does one after a slot has moved.
+    deadline::until("a GET and a query have a vote", PATIENCE, || {
+        let [voted, confirmed, _] = counts();
+        assert_eq!(client.ask(&[&["GET", &key]]).unwrap(), text("held"));
+        assert_eq!(
+            client.ask(&[&["EXISTS", &key, &key]]).unwrap(),
+            Reply::Integer(2)
+        );
+        (counts() == [voted + 2, confirmed, 0]).then_some(())
+    });
+    let [voted, confirmed, _] = counts();
+    assert_eq!(
+        client.ask(&[&["MGET", &key, &absent]]).unwrap(),
+        Reply::List(vec![text("held"), Reply::Nil])
+    );
+    assert_eq!(
+        counts(),
+        [voted, confirmed + 1, 0],
+        "a vote proves no absence"
+    );
 }
 
 fn reads_use_leases_and_requests_that_decide_about_locks_never_do(hosts: &Hosts) {

@@ -12,6 +12,7 @@ use proto::key::Key;
 use proto::message::copies::{NO_EXCHANGE, Request, Response, exchange_of};
 use proto::message::{ReplyTo, RequestId};
 use proto::peer::{NodeName, Peer, RingParams};
+use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::{VersionClock, WriteId};
@@ -141,6 +142,10 @@ impl Cast {
         };
         let tie = self.tie(world, number);
         let host = &mut *world.hosts[number];
+        host.log.generation = match planted::takes(Shortcut::GenerationSurvivesRestart) {
+            true => 0,
+            false => tie << 32,
+        };
         let (knows_ranks, is_salvaged) = (host.knows_ranks, std::mem::take(&mut host.is_salvaged));
         self.on(world, number, |machine, log, now| {
             if self.has_leases() {
@@ -192,7 +197,7 @@ impl Cast {
                 | Content::Ack(_)
                 | Content::Confirmed(_)
                 | Content::RoundAnswer(_) => is_awaited(to, from, packet.request),
-                Content::Leaving => None,
+                Content::Leaving | Content::Read(_) => None,
             }));
         }
         for (number, host) in world.hosts.iter().enumerate() {
@@ -549,8 +554,11 @@ impl Cast {
             let answer = rounds::answer(self, world, (to, *shard), probe);
             return reply(world, to, asker, Content::RoundAnswer(answer));
         }
+        if let Content::Read(read) = packet.content {
+            return rounds::take_forwarded(self, world, (from, to), read);
+        }
         self.on(world, to, |machine, log, now| match packet.content {
-            Content::Round(..) => unreachable!("it is answered"),
+            Content::Round(..) | Content::Read(_) => unreachable!("it is answered"),
             Content::RoundAnswer(answer) => machine.handle_round_answer(name, answer, log, now),
             Content::Request(request) => {
                 machine.handle_request(name, asker, slot, *request, log, now);

@@ -147,12 +147,18 @@ impl History {
         self.reigns[host].is_some_and(|it| it.term == term)
     }
 
-    /// A read arrives at a host that reigns. Returns its ticket.
-    pub(super) fn note_read(&mut self, host: Number) -> u32 {
+    /// The latest state that a client can have seen.
+    pub(super) const fn seen(&self) -> usize {
+        self.seen
+    }
+
+    /// A read reaches a host that reigns. It has arrived in the ring when clients had `seen` this state. Returns its
+    /// ticket.
+    pub(super) fn note_read(&mut self, host: Number, seen: usize) -> u32 {
         let reign = self.reigns[host].expect("the host serves");
         self.reads.push(Read {
             shows: reign.acknowledged,
-            is_fresh: self.leads_to(self.seen, reign.tip),
+            is_fresh: self.leads_to(seen, reign.tip),
         });
         u32::try_from(self.reads.len() - 1).expect("a plan has few reads")
     }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use proto::key::{Key, KeyRange};
 use proto::membership::HardState;
 use proto::message::copies::Copied;
+use proto::message::round::Generation;
 use proto::planted::{self, Shortcut};
 use proto::rank::Rank;
 use proto::slot::{Slot, SlotSet};
@@ -38,6 +39,8 @@ pub struct Log {
     hard_states_synced: u64,
     /// The changes of the tie that a probe can ask for, since the last crash.
     epoch: u64,
+    /// The generation of the host's process.
+    pub(super) generation: u64,
     /// Whether the memory takes no values, and whether the disk takes nothing.
     pub is_full: bool,
     is_stalled: bool,
@@ -436,7 +439,10 @@ impl Copies for Log {
 
     fn set_hard_state(&mut self, _: Slot, hard_state: HardState) -> u64 {
         let tie = |it: &HardState| it.membership.as_ref().map(|_| it.term.tie);
-        self.epoch += u64::from(tie(&hard_state) != tie(&self.memory.hard_state));
+        let (from, to) = (tie(&self.memory.hard_state), tie(&hard_state));
+        self.epoch += u64::from(from != to);
+        let leaves_set = from.is_some() && from != to;
+        self.generation += u64::from(leaves_set && !planted::takes(Shortcut::GenerationRisesLate));
         self.memory.hard_state = hard_state;
         self.change()
     }
@@ -454,6 +460,10 @@ impl Copies for Log {
 
     fn epoch(&self, _: u64) -> u64 {
         self.epoch
+    }
+
+    fn generation(&self) -> Option<Generation> {
+        Some(Generation(self.generation))
     }
 
     fn rank(&self, _: Slot) -> Option<Rank> {

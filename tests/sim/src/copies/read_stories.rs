@@ -1,4 +1,4 @@
-//! For each rule of rounds and leases, a story with a stale read if the rule is left out. The tests run
+//! For each rule of rounds, votes and leases, a story with a stale read if the rule is left out. The tests run
 //! them as they are, and `sim planted` runs each with the shortcut that removes its rule.
 //!
 //! Host 0 serves at first. It is then cut off without noticing, and host 1 takes over and writes.
@@ -6,7 +6,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use proto::planted::Shortcut;
+use proto::message::round::Generation;
+use proto::planted::{self, Shortcut};
 use replication::Copies as _;
 
 use super::plan::Change::SetFirst;
@@ -18,7 +19,7 @@ use super::rounds;
 use super::story::{Outcome, Story};
 use super::world::{Content, Number, Packet};
 
-pub const STORIES: [(Shortcut, fn() -> Outcome); 17] = [
+pub const STORIES: [(Shortcut, fn() -> Outcome); 20] = [
     (Shortcut::AnyAnswerConfirms, || a_replaced_owner_asks(2)),
     (Shortcut::OwnClaimKeepsEpoch, || a_replaced_owner_asks(1)),
     (Shortcut::OldProbeConfirms, || {
@@ -57,7 +58,52 @@ pub const STORIES: [(Shortcut, fn() -> Outcome); 17] = [
         Shortcut::LateReleaseEndsPromise,
         a_late_release_ends_no_promise,
     ),
+    (Shortcut::VoteBeforeArrival, || {
+        a_gateway_has_helped_the_next_owner(&[])
+    }),
+    (Shortcut::GenerationRisesLate, || {
+        a_gateway_has_helped_the_next_owner(&[])
+    }),
+    (Shortcut::GenerationSurvivesRestart, || {
+        a_gateway_has_helped_the_next_owner(&[Crash(2), Start(2)])
+    }),
 ];
+
+/// Host 2 takes the steps of `restart` once before host 0 gets its set, and once after it has helped host 1.
+fn a_gateway_has_helped_the_next_owner(restart: &[Step]) -> Outcome {
+    let mut story = Story::reading(Confirmed, &[]);
+    story.take(restart)?;
+    reconnect(&mut story, 2)?;
+    read_through(&mut story, 2)?;
+    let early = rounds::vote(&story.world, 2);
+    forward(&mut story, early)?;
+    exchange(&mut story, 2)?;
+    let answered = story.world.history.answered;
+    forward(&mut story, early)?;
+    assert!(
+        story.world.history.answered > answered && !has_round(&story, (0, 2)),
+        "the vote has not counted"
+    );
+
+    replace_owner(&mut story)?;
+    story.take(restart)?;
+    reconnect(&mut story, 2)?;
+    let vote = match planted::takes(Shortcut::VoteBeforeArrival) {
+        true => early,
+        false => rounds::vote(&story.world, 2),
+    };
+    forward(&mut story, vote)?;
+    exchange(&mut story, 2)?;
+    assert!(!story.serves(0), "host 0 has fetched the later term");
+    Ok(())
+}
+
+/// Host 2 gets a read, and host 0 gets it next.
+fn forward(story: &mut Story, vote: Generation) -> Outcome {
+    rounds::forward(&mut story.world, (2, 0), vote);
+    rounds::overtake(&mut story.world, 2, 0);
+    story.take(&[Deliver(2, 0)])
+}
 
 fn a_replaced_owner_asks(peer: Number) -> Outcome {
     let mut story = Story::reading(Confirmed, &[]);

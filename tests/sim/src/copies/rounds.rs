@@ -1,11 +1,12 @@
-//! The reads of a ring with ranks: their probes, the further shards of the hosts, and the clocks of leases.
+//! The reads of a ring with ranks: their probes and votes, the further shards of the hosts, and the clocks of leases.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use proto::message::round::{RoundAnswer, RoundProbe};
+use proto::message::RequestId;
+use proto::message::round::{Generation, RoundAnswer, RoundProbe};
 use proto::time::Now;
-use replication::{Question, Replica};
+use replication::{Copies as _, Question, Replica};
 
 use super::cast::Cast;
 use super::plan::Step;
@@ -19,6 +20,16 @@ pub(super) enum Move {
     Overtake(Number, Number),
     /// A fraction of a lease passes.
     Pass,
+    /// A read arrives at the first host, which sends it to the second one with its vote.
+    Forward(Number, Number),
+}
+
+/// A read on its way from its gateway to the owner.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(super) struct Forwarded {
+    /// The latest state that a client had seen when the read arrived at the gateway.
+    seen: usize,
+    vote: Generation,
 }
 
 impl Cast {
@@ -27,8 +38,18 @@ impl Cast {
             .links
             .iter()
             .filter(|(_, packets)| may_overtake(packets));
-        let steps = self.steps(world).into_iter().map(Move::Step);
-        steps
+        let steps = self.steps(world);
+        // With leases, an owner has no use for votes.
+        let owners = steps.iter().filter_map(|step| match step {
+            Step::Read(owner) if !self.has_leases() => Some(*owner),
+            _ => None,
+        });
+        let forwards = owners.flat_map(|owner| {
+            let gateways = (0..world.hosts.len()).filter(move |it| world.reaches(*it, owner));
+            gateways.map(move |it| Move::Forward(it, owner))
+        });
+        (steps.iter().copied().map(Move::Step))
+            .chain(forwards)
             .chain(links.map(|(&(from, to), _)| Move::Overtake(from, to)))
             .chain(self.has_leases().then_some(Move::Pass))
             .collect()
@@ -39,13 +60,18 @@ impl Cast {
             Move::Step(step) => self.apply(world, step),
             Move::Overtake(from, to) => overtake(world, from, to),
             Move::Pass => pass(world, Duration::from_millis(11)),
+            Move::Forward(gateway, owner) => {
+                world.left.reads -= 1;
+                forward(world, (gateway, owner), vote(world, gateway));
+            }
         }
     }
 }
 
 /// A read arrives at a serving host.
 pub(super) fn read(cast: &Cast, world: &mut World, number: Number) {
-    let (ticket, mut is_leased) = (world.history.note_read(number), false);
+    let seen = world.history.seen();
+    let (ticket, mut is_leased) = (world.history.note_read(number, seen), false);
     cast.on(world, number, |machine, _, now| {
         is_leased = machine.use_lease(cast.slot, now);
         if !is_leased {
@@ -53,6 +79,44 @@ pub(super) fn read(cast: &Cast, world: &mut World, number: Number) {
         }
     });
     if is_leased {
+        world.history.confirm(ticket);
+    }
+}
+
+pub(super) fn vote(world: &World, number: Number) -> Generation {
+    Generation(world.hosts[number].log.generation)
+}
+
+/// A read arrives at a gateway.
+pub(super) fn forward(world: &mut World, (gateway, owner): (Number, Number), vote: Generation) {
+    let read = Content::Read(Forwarded {
+        seen: world.history.seen(),
+        vote,
+    });
+    world.send(gateway, owner, RequestId::default(), read);
+}
+
+/// A read reaches the host that its gateway takes for the owner. Any other host refuses it.
+pub(super) fn take_forwarded(
+    cast: &Cast,
+    world: &mut World,
+    (gateway, owner): (Number, Number),
+    read: Forwarded,
+) {
+    let host = &world.hosts[owner];
+    let term = host.log.hard_state(cast.slot).term;
+    if !host.machine.is_serving(cast.slot) || !world.history.reigns(owner, term) {
+        return;
+    }
+    let (ticket, mut is_voted) = (world.history.note_read(owner, read.seen), false);
+    cast.on(world, owner, |machine, _, now| {
+        let vote = machine.vote_of(cast.peers[gateway].name(), read.vote);
+        is_voted = vote.is_some_and(|it| machine.use_vote(cast.slot, it));
+        if !is_voted {
+            machine.join_round(cast.slot, ticket, false, now);
+        }
+    });
+    if is_voted {
         world.history.confirm(ticket);
     }
 }
@@ -86,6 +150,7 @@ pub(super) fn answer(
     answer.unwrap_or_else(|| {
         let (mut other, now) = (cast.host(number), Now::default());
         other.machine.trust_clock(false);
+        other.log.generation = world.hosts[number].log.generation;
         other
             .machine
             .begin_memberships(!cast.tie(world, number), false, &mut other.log, now);

@@ -17,6 +17,7 @@ use storage::wal::names::Lsn;
 use super::history::History;
 use super::log::Log;
 use super::plan::{Budget, Step};
+use super::rounds::Forwarded;
 use super::shared::{Pool, Shared};
 
 /// The number of a host. The hosts are numbered by their distances from the slot, so that the
@@ -122,6 +123,7 @@ pub(super) enum Content {
     RoundAnswer(RoundAnswer),
     Probes(Probes),
     Confirmed(Confirmed),
+    Read(Forwarded),
     Leaving,
 }
 

@@ -31,7 +31,7 @@ fn round_trip(header: &Header, body: &[u8]) -> bool {
             return codec::split_append(kind, body).is_ok();
         }
         codec::kind::SLOTS => return codec::split_slots(body).is_ok_and(|it| !it.is_empty()),
-        codec::kind::REQUEST_BATCH => {
+        codec::kind::REQUEST_BATCH | codec::kind::VOTED_BATCH => {
             return codec::request_batch::entries(body)
                 .filter_map(entry_round_trip)
                 .count()

@@ -284,6 +284,8 @@ mod tests {
             kind::RANK_LEVEL,
             kind::DELTA_LEVEL,
             kind::REQUEST_BATCH,
+            kind::VOTED_BATCH,
+            kind::VOTER_ANSWER,
             kind::SLOTS,
             kind::RUMOUR,
             kind::TUNNEL,

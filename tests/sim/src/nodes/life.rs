@@ -13,6 +13,7 @@ use harness::random::Dice;
 use proto::founding_id::HostFounding;
 use replication::{Booker, Ledger};
 use storage::pool::{Lender, Pool};
+use storage::shard::GenerationCounter;
 use storage::wal::sharing::BackgroundPlace;
 
 use super::clock::Rate;
@@ -67,6 +68,8 @@ impl World {
             Arc::new(move |usage| pool.lock().expect("no shard has panicked").settle(usage));
         let ledger = Mutex::new(Ledger::new(shards));
         let booker = Booker::new(move |it| ledger.lock().expect("no shard has panicked").book(it));
+        let generations =
+            GenerationCounter::new((node as u64) << 48 | u64::from(self.hosts[node].boots) << 32);
         let mut seats = Vec::new();
         for shard in 0..shards {
             let seed = self.dice.roll();
@@ -88,6 +91,7 @@ impl World {
                 is_open,
                 has_local_reads: self.variant == Variant::LocalReads,
                 leases,
+                generations: Some(generations.clone()),
                 is_distrusted: host.is_distrusted,
                 eviction: self.setup.eviction,
                 doubt_rules: self.setup.doubt,

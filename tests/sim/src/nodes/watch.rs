@@ -100,7 +100,7 @@ fn show(
             Err(error) => write!(f, "{error}"),
         },
         kind::BATCH => write!(f, "Batch [{}]", Spoken(params, body)),
-        kind::REQUEST_BATCH => codec::request_batch::entries(body)
+        kind::REQUEST_BATCH | kind::VOTED_BATCH => codec::request_batch::entries(body)
             .try_for_each(|it| write!(f, "Entry #{:x} {:?}; ", it.id.0, it.request())),
         kind::SLOTS => {
             f.write_str("Slots")?;

@@ -46,7 +46,9 @@ impl Work {
             // Each message in a batch counts like a frame.
             let inner = |frame: Frame<'_>| match frame.header.kind {
                 kind::BATCH => frames(frame.body).count(),
-                kind::REQUEST_BATCH => request_batch::entries(frame.body).count(),
+                kind::REQUEST_BATCH | kind::VOTED_BATCH => {
+                    request_batch::entries(frame.body).count()
+                }
                 _ => 0,
             };
             let count: usize = frames(bytes).map(|it| 1 + it.map_or(0, inner)).sum();

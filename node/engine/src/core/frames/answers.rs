@@ -57,7 +57,7 @@ impl Core {
         let (id, now) = (header.request, self.now);
         match header.kind {
             kind::BATCH => self.steer_gateway(|it, cx| it.handle_answers(from, body, cx))?,
-            kind::ROUND_ANSWER => {
+            kind::ROUND_ANSWER | kind::VOTER_ANSWER => {
                 let answer = codec::round::decode_answer(&self.config.params, header, body)?;
                 self.owner
                     .steer_copies(|it, shard| it.handle_round_answer(from, answer, shard, now));

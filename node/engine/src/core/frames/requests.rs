@@ -38,7 +38,7 @@ impl Core {
     ) -> Result<(), BrokenRule> {
         let (reply, kind) = (sender.reply, header.kind);
         match kind {
-            kind::REQUEST_BATCH => self
+            kind::REQUEST_BATCH | kind::VOTED_BATCH => self
                 .take_request_batch(sender, header, body)
                 .ok_or_else(|| request_batch::malformed(body))?,
             kind::APPEND | kind::RANKED_APPEND => match codec::split_append(kind, body)? {
@@ -214,7 +214,7 @@ impl Core {
         header: &Header,
         body: &[u8],
     ) -> Option<()> {
-        let rest = &mut Some(body).filter(|it| it.len() <= batch::BYTES_MAX)?;
+        let (mut rest, vote) = request_batch::split(header.kind, body)?;
         let (reply, start, len) = (sender.reply, 0, batch::REQUESTS_MAX);
         // The shard of the link would take the answer to another id for that of a request which it has handed over.
         if reply.shard != self.config.shard
@@ -232,7 +232,8 @@ impl Core {
         let terms = self.terms(Asker::Gateway(reply));
         let request_batch = [Mail::RequestBatch(RequestBatch { terms, start, len })];
         self.owner.without_effects().room.of_batch = batch::room_of(header);
-        let served = self.serve_request_batches(Some(sender.name), &request_batch, rest);
+        let vote = self.owner.vote_of(sender.name, vote);
+        let served = self.serve_request_batches(Some(sender.name), vote, &request_batch, &mut rest);
         self.owner.without_effects().room.type_suffices = None;
         served.filter(|()| rest.is_empty())
     }

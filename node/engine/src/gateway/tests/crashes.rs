@@ -55,7 +55,7 @@ fn a_write_that_a_killed_host_has_relayed_is_not_overtaken() {
     net.start(VICTIM);
     net.run(20_000);
     net.delays =
-        Some(|from, kind| kind == kind::REQUEST_BATCH || from == SUCCESSOR && kind == kind::PUT);
+        Some(|from, kind| kind::is_request_batch(kind) || from == SUCCESSOR && kind == kind::PUT);
     let first = net.begin(GATEWAY, Request::put(key, 0, b"first"));
     net.run(1_100);
     assert_eq!(net.delayed_requests.len(), 2);
@@ -67,7 +67,7 @@ fn a_write_that_has_died_with_its_owner_does_not_hold_up_the_next_one() {
     let (mut net, key) = ring(true);
     net.start(VICTIM);
     net.run(20_000);
-    net.delays = Some(|_, kind| kind == kind::REQUEST_BATCH);
+    net.delays = Some(|_, kind| kind::is_request_batch(kind));
     let first = net.begin(GATEWAY, Request::put(key, 0, b"first"));
     net.run(50);
     assert_eq!(net.delayed_requests.len(), 1);
@@ -83,7 +83,7 @@ fn a_write_on_a_lost_path_ends_at_its_time_limit_and_is_not_applied_later() {
     net.run(20_000);
     // The first write needs a lookup, and the second one is only a member of its request batch.
     for _ in 0..2 {
-        net.delays = Some(|_, kind| kind == kind::REQUEST_BATCH);
+        net.delays = Some(|_, kind| kind::is_request_batch(kind));
         let first = net.begin(GATEWAY, Request::put(key, 0, b"first"));
         net.run(50);
         assert_eq!(net.delayed_requests.len(), 1);

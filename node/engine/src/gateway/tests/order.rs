@@ -57,7 +57,7 @@ fn a_read_is_not_older_than_one_that_has_waited_before_it() {
 fn only_the_sequence_of_a_lost_write_waits_for_the_slowest_clock() {
     let (mut net, key) = ring(true, 0);
     net.offset_clock(OWNER.0, -500);
-    net.delays = Some(|_, kind| kind == kind::REQUEST_BATCH);
+    net.delays = Some(|_, kind| kind::is_request_batch(kind));
     let sent_ms = net.now().wall_ms;
     let first = net.begin(GATEWAY, Request::put(key, 0, b"first"));
     net.run(50);

@@ -1,13 +1,38 @@
-//! The slots that have a membership, by the tie of their highest term. A probe asks for one of these sets.
+//! The slots that have a membership, by the tie of their highest term. A probe asks for one of these sets,
+//! and a vote tells that no slot has left any of them (docs/design/reads.md#votes).
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use proto::message::round::Generation;
 use proto::slot::{Slot, SlotSet};
+
+/// Counts the generations of a process. All its shards need clones of the same counter.
+#[derive(Clone, Debug)]
+pub struct GenerationCounter(Arc<AtomicU64>);
+
+impl GenerationCounter {
+    /// The counter begins at a `random` number, so that no generation of an earlier process recurs.
+    #[must_use]
+    pub fn new(random: u64) -> Self {
+        Self(Arc::new(AtomicU64::new(random)))
+    }
+
+    pub(super) fn read(&self) -> Generation {
+        Generation(self.0.load(Ordering::SeqCst))
+    }
+
+    fn raise(&self) {
+        self.0.fetch_add(1, Ordering::SeqCst);
+    }
+}
 
 #[derive(Default)]
 pub(super) struct Ties {
     sets: BTreeMap<u64, Tied>,
     changes: u64,
+    pub(super) generations: Option<GenerationCounter>,
 }
 
 struct Tied {
@@ -23,9 +48,14 @@ impl Ties {
         self.sets.get(&tie).map(|it| (it.epoch, &it.slots))
     }
 
+    /// The only way out of a set, for a later term as for a membership that is dropped.
     pub(super) fn move_slot(&mut self, slot: Slot, from: Option<u64>, to: Option<u64>) {
         if from == to {
             return;
+        }
+        // This comes first, because other threads give votes at any moment.
+        if let (Some(_), Some(generations)) = (from, &self.generations) {
+            generations.raise();
         }
         self.changes += 1;
         for tie in from.into_iter().chain(to) {
@@ -81,6 +111,25 @@ mod tests {
                 },
             );
             assert_eq!(shard.tied_slots(7).is_some(), is_tied);
+        }
+    }
+
+    #[test]
+    fn a_generation_ends_when_a_slot_leaves_a_set_of_any_shard() {
+        let (counter, slot) = (GenerationCounter::new(u64::MAX), Slot::new(1));
+        let mut shards = [(); 2].map(|()| Ties {
+            generations: Some(counter.clone()),
+            ..Ties::default()
+        });
+        for (shard, from, to, generation) in [
+            (0, None, Some(7), u64::MAX),
+            (1, None, Some(7), u64::MAX),
+            (0, Some(7), Some(7), u64::MAX),
+            (0, Some(7), Some(8), 0),
+            (1, Some(7), None, 1),
+        ] {
+            shards[shard].move_slot(slot, from, to);
+            assert_eq!(counter.read(), Generation(generation));
         }
     }
 
