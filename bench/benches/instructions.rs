@@ -350,6 +350,7 @@ fn put_in_ring(is_local: bool, turn_len: usize) {
 fn filled_ring(reads: Reads, is_local: bool) -> (TestNet, Vec<Key>) {
     let mut ring = found(Plan {
         reads,
+        generations: Some(runtime::generations),
         ..Plan::new(3, 1)
     });
     let first = ring.core(FIRST).expect("the node runs");

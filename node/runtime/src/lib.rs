@@ -36,6 +36,7 @@ pub use error::ServeError;
 pub use io::driver::check_io_uring;
 pub use io::listen::retry_while_in_use;
 pub use node::aliases::nodes_behind;
+pub use node::generations;
 pub use node::reload::ReadConfig;
 use node::reload::Reloader;
 use node::stop;

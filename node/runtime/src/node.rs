@@ -183,7 +183,7 @@ impl Node {
         let other_mode = OtherMode::new(config);
         let seats = Seats::new(if config.has_visits { config.shards } else { 0 });
         let (disk_queue, lender) = (Arc::default(), data::pool::lender(config.shards));
-        let generations = GenerationCounter::new(seed()?);
+        let generations = generations(seed()?);
         let (booker, lent_requests) = (booker(config.shards), Arc::default());
         let (claims, homes) = (Claims::default(), Homes::new(config.shards));
         let (cluster, (asked, questions)) = (Arc::default(), flume::bounded(CONTROL_QUEUE));
@@ -417,6 +417,17 @@ fn shard_plans(config: &Config) -> Result<Vec<ShardPlan>, ServeError> {
 
 fn shard_memory(config: &Config) -> u64 {
     config.memory_max / u64::from(config.shards)
+}
+
+/// The counter of a process's generations, which begins at a `random` number.
+#[must_use]
+pub fn generations(random: u64) -> GenerationCounter {
+    let counter = AtomicU64::new(random);
+    Arc::new(move |added| match added {
+        // Each request batch reads the counter, so that must not take its cache line from the other shards.
+        0 => counter.load(Ordering::SeqCst),
+        _ => counter.fetch_add(added, Ordering::SeqCst),
+    })
 }
 
 /// Locks the ledger in which the shards divide `repair_rate`.

@@ -20,3 +20,11 @@ pub mod replay;
 pub mod ring_net;
 pub mod shard;
 pub mod still_ring;
+
+/// The counter of a simulated process's generations.
+fn generations(first: u64) -> storage::shard::GenerationCounter {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    let counter = AtomicU64::new(first);
+    std::sync::Arc::new(move |added| counter.fetch_add(added, Ordering::SeqCst))
+}

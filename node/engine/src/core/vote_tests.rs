@@ -1,5 +1,8 @@
 //! Reads that come through another host, which sends its vote with them.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use proto::codec::request_batch;
 use proto::features;
 use proto::key::Key;
@@ -17,6 +20,10 @@ fn ring(hosts: usize, copies: u8) -> (TestNet, [Key; 2]) {
     let mut net = Plan {
         reads: Reads::Confirmed,
         copies,
+        generations: Some(|first| {
+            let counter = AtomicU64::new(first);
+            Arc::new(move |it| counter.fetch_add(it, Ordering::SeqCst))
+        }),
         ..Plan::new(hosts, 2)
     }
     .found();

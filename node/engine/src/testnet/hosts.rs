@@ -8,7 +8,6 @@ use proto::key::Key;
 use proto::message::Hello;
 use proto::message::level::{Format, FormatLevel};
 use proto::time::Now;
-use storage::shard::GenerationCounter;
 use storage::wal::memory_disk::MemoryDisk;
 
 use super::{Event, KEYS, Place, Plan, TestNet, key};
@@ -178,10 +177,12 @@ impl Host {
 
     fn launch(&mut self, plan: &Plan, host: usize) {
         assert!(self.seats.is_empty(), "host {host} runs already");
-        let generations = GenerationCounter::new((host as u64) << 48 | self.starts << 32);
+        let generations = plan
+            .generations
+            .map(|it| it((host as u64) << 48 | self.starts << 32));
         for shard in 0..plan.shards {
             let mut builder = plan.builder((host, shard));
-            builder.generations = Some(generations.clone());
+            builder.generations.clone_from(&generations);
             // Each process has a seed of its own, or it would repeat the ids of its predecessor's writes.
             builder.config.seed ^= self.starts << 48;
             if let Some(log) = &mut builder.config.log {

@@ -11,6 +11,7 @@ use proto::message::{Hello, Role};
 use proto::peer::{NodeName, RingParams};
 use proto::slot::SlotSet;
 use replication::ReplicaConfig;
+use storage::shard::GenerationCounter;
 use storage::shard::ShardConfig;
 use storage::wal::memory_disk::MemoryDisk;
 use storage::wal::settings::{LogConfig, SyncPolicy};
@@ -34,6 +35,8 @@ pub struct Plan {
     pub slots: SlotSet,
     /// The disk with which each shard begins.
     pub disk: MemoryDisk,
+    /// Makes the counter of a process from its first generation. Without one, the hosts give no votes.
+    pub generations: Option<fn(u64) -> GenerationCounter>,
     /// Changes further settings of each shard.
     pub adjust: fn(&mut Builder),
 }
@@ -59,6 +62,7 @@ impl Plan {
             sync: Some(SyncPolicy::Always),
             slots: (0..KEYS).map(|number| key(number).slot()).collect(),
             disk: MemoryDisk::default(),
+            generations: None,
             adjust: |_| {},
         }
     }

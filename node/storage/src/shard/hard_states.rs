@@ -85,7 +85,7 @@ impl Shard {
     #[must_use]
     pub fn generation(&self) -> Option<Generation> {
         let counter = self.hard_states.table.ties.generations.as_ref();
-        counter.map(GenerationCounter::read)
+        counter.map(|it| Generation(it(0)))
     }
 
     /// Whether any slot has a membership.

@@ -187,6 +187,7 @@ fn plan(choice: u8) -> Plan {
         4 => Plan::new(NODES, 2),
         5 => Plan {
             reads: Reads::Confirmed,
+            generations: Some(crate::generations),
             ..Plan::new(NODES, 1)
         },
         _ => serving(),

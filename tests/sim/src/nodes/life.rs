@@ -13,7 +13,6 @@ use harness::random::Dice;
 use proto::founding_id::HostFounding;
 use replication::{Booker, Ledger};
 use storage::pool::{Lender, Pool};
-use storage::shard::GenerationCounter;
 use storage::wal::sharing::BackgroundPlace;
 
 use super::clock::Rate;
@@ -69,7 +68,7 @@ impl World {
         let ledger = Mutex::new(Ledger::new(shards));
         let booker = Booker::new(move |it| ledger.lock().expect("no shard has panicked").book(it));
         let generations =
-            GenerationCounter::new((node as u64) << 48 | u64::from(self.hosts[node].boots) << 32);
+            crate::generations((node as u64) << 48 | u64::from(self.hosts[node].boots) << 32);
         let mut seats = Vec::new();
         for shard in 0..shards {
             let seed = self.dice.roll();

@@ -2,31 +2,14 @@
 //! and a vote tells that no slot has left any of them (docs/design/reads.md#votes).
 
 use std::collections::BTreeMap;
+use std::panic::RefUnwindSafe;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
-use proto::message::round::Generation;
 use proto::slot::{Slot, SlotSet};
 
-/// Counts the generations of a process. All its shards need clones of the same counter.
-#[derive(Clone, Debug)]
-pub struct GenerationCounter(Arc<AtomicU64>);
-
-impl GenerationCounter {
-    /// The counter begins at a `random` number, so that no generation of an earlier process recurs.
-    #[must_use]
-    pub fn new(random: u64) -> Self {
-        Self(Arc::new(AtomicU64::new(random)))
-    }
-
-    pub(super) fn read(&self) -> Generation {
-        Generation(self.0.load(Ordering::SeqCst))
-    }
-
-    fn raise(&self) {
-        self.0.fetch_add(1, Ordering::SeqCst);
-    }
-}
+/// Adds 0 or 1 to the counter of a process's generations, and returns its former value. The shell has the counter,
+/// which all shards share. It begins at a random number, so that no generation of an earlier process recurs.
+pub type GenerationCounter = Arc<dyn Fn(u64) -> u64 + Send + Sync + RefUnwindSafe>;
 
 #[derive(Default)]
 pub(super) struct Ties {
@@ -55,7 +38,7 @@ impl Ties {
         }
         // This comes first, because other threads give votes at any moment.
         if let (Some(_), Some(generations)) = (from, &self.generations) {
-            generations.raise();
+            generations(1);
         }
         self.changes += 1;
         for tie in from.into_iter().chain(to) {
@@ -77,6 +60,8 @@ impl Ties {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
     use proto::membership::{HardState, Membership, Term};
     use proto::peer::NodeName;
 
@@ -116,7 +101,8 @@ mod tests {
 
     #[test]
     fn a_generation_ends_when_a_slot_leaves_a_set_of_any_shard() {
-        let (counter, slot) = (GenerationCounter::new(u64::MAX), Slot::new(1));
+        let (number, slot) = (AtomicU64::new(u64::MAX), Slot::new(1));
+        let counter: GenerationCounter = Arc::new(move |it| number.fetch_add(it, Ordering::SeqCst));
         let mut shards = [(); 2].map(|()| Ties {
             generations: Some(counter.clone()),
             ..Ties::default()
@@ -129,7 +115,7 @@ mod tests {
             (1, Some(7), None, 1),
         ] {
             shards[shard].move_slot(slot, from, to);
-            assert_eq!(counter.read(), Generation(generation));
+            assert_eq!(counter(0), generation);
         }
     }
 
