@@ -64,7 +64,7 @@ impl Id {
         Self(hasher.finalize().into())
     }
 
-    /// `self + 2^exponent`; exponents of [`ID_BITS`] and more add nothing.
+    /// `self + 2^exponent`; exponents of `ID_BITS` and more add nothing.
     #[must_use]
     pub fn plus_pow2(&self, exponent: u32) -> Self {
         if exponent >= ID_BITS {

@@ -73,7 +73,7 @@ pub enum CaError {
     Certificate(#[from] rcgen::Error),
 }
 
-/// Makes a new authority in `dir`: [`CA_CERT_FILE`], [`APP_CA_FILE`] and [`CA_KEY_FILE`].
+/// Makes a new authority in `dir`: [`CA_CERT_FILE`], [`APP_CA_FILE`] and `CA_KEY_FILE`.
 pub fn init(dir: &Path) -> Result<(), CaError> {
     refuse_existing(dir, &[CA_CERT_FILE, CA_KEY_FILE])?;
     create_folder(dir)?;
@@ -88,7 +88,7 @@ pub fn init(dir: &Path) -> Result<(), CaError> {
     export(dir)
 }
 
-/// Makes an intermediate authority in `out`: [`CA_KEY_FILE`], its own [`CERT_FILE`], and the root's
+/// Makes an intermediate authority in `out`: `CA_KEY_FILE`, its own [`CERT_FILE`], and the root's
 /// [`CA_CERT_FILE`]. Its identities have both certificates, so nodes need to know only the root.
 pub fn delegate(dir: &Path, out: &Path, expires: SystemTime) -> Result<(), CaError> {
     refuse_existing(out, &[CA_KEY_FILE, CERT_FILE])?;

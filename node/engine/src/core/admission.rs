@@ -55,7 +55,7 @@ impl Core {
         Ok(())
     }
 
-    /// The first pass for a key outside of a batch: see [`Owner::locate`].
+    /// The first pass for a key outside of a batch: see `Owner::locate`.
     #[inline]
     pub fn locate(&self, key: &Key) -> Located {
         self.owner.locate(key)

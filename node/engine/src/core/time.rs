@@ -14,7 +14,7 @@ use crate::ids::TAG_HEALTH;
 impl Core {
     /// Takes a reading of the host's clocks. `uptime` is monotonic, the same for all shards, and
     /// counts while the host is suspended. Call this before any other input, and whenever the wall
-    /// clock is read; give all other inputs the time of [`RingClock::corrected`]. A shard that never
+    /// clock is read; give all other inputs the time of `RingClock::corrected`. A shard that never
     /// gets a reading trusts the time of its inputs.
     pub fn handle_clock(&mut self, host: Now, uptime: Duration) {
         self.now = self.clock.corrected(host);

@@ -201,7 +201,7 @@ pub(super) fn parse_sync(text: &str) -> Result<SyncPolicy, &'static str> {
     Ok(SyncPolicy::Interval(Duration::from_millis(ms)))
 }
 
-/// The text that [`parse_sync`] reads back.
+/// The text that `parse_sync` reads back.
 pub fn show_sync(policy: SyncPolicy) -> String {
     match policy {
         SyncPolicy::Always => "always".into(),

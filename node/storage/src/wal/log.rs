@@ -41,7 +41,7 @@ use crate::store::{Segments, Store};
 /// The log of one shard, open for writing.
 ///
 /// Drain rule: after any call that takes `&mut self`, call [`Log::poll_committed`] and
-/// [`Log::poll_dropped`] until they return `None`, then [`Log::compact`], then [`Log::poll_job`]
+/// [`Log::poll_dropped`] until they return `None`, then `Log::compact`, then [`Log::poll_job`]
 /// until it returns `None`, then [`Log::poll_timeout`]. `poll_job` closes the open batch, so
 /// records that are appended in one turn go to the disk together.
 #[derive(Debug)]

@@ -39,7 +39,7 @@ pub struct BackgroundPlace {
 }
 
 impl BackgroundPlace {
-    /// Returns whether a shard has the place from now on. After [`TURN`] any other shard takes it, so
+    /// Returns whether a shard has the place from now on. After `TURN` any other shard takes it, so
     /// neither a long compaction nor a shard that stands still keeps the others waiting.
     pub fn ask(&mut self, shard: u8, wants: bool, now: Duration) -> bool {
         self.holder

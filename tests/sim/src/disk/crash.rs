@@ -53,7 +53,7 @@ impl CrashChoice {
         Self(vec![fate; effects])
     }
 
-    /// The choices to try for a number of effects: every subset of up to [`SUBSET_EFFECTS_MAX`]
+    /// The choices to try for a number of effects: every subset of up to `SUBSET_EFFECTS_MAX`
     /// effects, or `samples` choices of each kind when there are more. In addition, `samples`
     /// choices tear effects, and as many tear them with noise.
     #[must_use]

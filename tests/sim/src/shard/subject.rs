@@ -108,7 +108,7 @@ impl Subject {
         }
     }
 
-    /// Sends a request. The answer comes with [`Subject::poll_answers`].
+    /// Sends a request. The answer comes with `Subject::poll_answers`.
     pub fn ask(&mut self, token: u64, request: &Request<&[u8]>, now: Now) {
         let terms = Terms {
             asker: Asker::Front {
