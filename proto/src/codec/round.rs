@@ -31,7 +31,7 @@ pub fn encode_probe(out: &mut Vec<u8>, request: RequestId, probe: &RoundProbe) {
     end_frame(out, start);
 }
 
-/// The same for its answer.
+/// Like [`encode_probe`], for the answer to a probe.
 #[inline]
 pub fn encode_answer(out: &mut Vec<u8>, request: RequestId, answer: &RoundAnswer) {
     let start = begin_frame(out, answer.kind(), 0, request);
@@ -49,7 +49,7 @@ pub fn decode_probe(
     Layout::read(&Body::new(params, None, header, body))
 }
 
-/// The same for its answer.
+/// Like [`decode_probe`], for a frame that has the answer to a probe.
 #[inline]
 pub fn decode_answer(
     params: &RingParams,

@@ -269,7 +269,7 @@ impl LogStatus {
     }
 }
 
-/// What the ring lacks until it is upgraded.
+/// Tells the operator which ability the ring gets from `chordite upgrade`, if it lacks one.
 fn format_advice(reports: &[ShardReport]) -> Option<&'static str> {
     if reports.iter().all(|shard| shard.awaits_upgrade) {
         Some("the ring is not linearizable before format 4: run `chordite upgrade`")
