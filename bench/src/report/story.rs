@@ -148,7 +148,7 @@ fn beside_valkey(runs: &[(String, ResultFile)]) -> Result<String> {
 
 fn is_beside_valkey(scenario: &str, goal: &Goal) -> bool {
     let over = goal.over.as_ref();
-    scenario == DEPLOYED && over.is_some_and(|it| it.subject.starts_with(VALKEY))
+    scenario == DEPLOYED && over.is_some_and(|it| it.subject.contains(VALKEY))
 }
 
 impl Told {

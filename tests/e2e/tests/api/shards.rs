@@ -245,8 +245,7 @@ fn the_scenario_deployed_has_all_settings_of_init() {
     let of_ring = scenario
         .lines()
         .find(|it| it.starts_with("settings"))
-        .unwrap()
-        .replace(", reads = \"leased\"", "");
+        .unwrap();
     // These only tell a node where its files and its peers are.
     let local = "hostkey hostcert ca_cert ring advertise bootstrapper bootstrap_expect data_dir";
     let ini = read(folder.join("127.0.0.1/node.ini"));
