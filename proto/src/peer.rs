@@ -64,6 +64,13 @@ impl NodeName {
         Ok(Self(Arc::new(Name { hash, text })))
     }
 
+    /// A hash of the name, which is the same in all processes.
+    #[inline]
+    #[must_use]
+    pub fn digest(&self) -> u64 {
+        self.0.hash
+    }
+
     /// The name as text, `host:port`.
     #[must_use]
     pub fn as_str(&self) -> &str {

@@ -225,6 +225,10 @@ pub enum Shortcut {
     GenerationRisesLate,
     /// Each process of a host begins with the same generation.
     GenerationSurvivesRestart,
+    /// A vote is compared with the generation of another shard's set.
+    VoteMeetsOtherShard,
+    /// A read keeps its votes although an earlier request of its connection has ended at another host.
+    VoteServesSecondAttempt,
     /// A plain read takes its value after its wait for a write, and so after the reads behind it.
     ReadTakesLaterValue,
     /// A connection goes on as soon as the time limit of its lost write has passed on the gateway's clock.

@@ -8,6 +8,7 @@
 
 mod admission;
 mod builder;
+mod confirming;
 mod copies;
 mod exchange;
 mod formats;
@@ -77,6 +78,7 @@ pub use crate::config::{CoreConfig, ShardRenewal};
 use crate::ids::{TAG_CRAWL, TAG_HEALTH, TAG_RING, TAG_ROUTER, TAG_SCAN};
 use crate::outbox::Outbox;
 pub use crate::outbox::{effect, mail};
+use crate::read_batches::ReadBatches;
 
 /// One shard of a node. The module's documentation has the drain rule.
 pub struct Core {
@@ -90,6 +92,7 @@ pub struct Core {
     router: Router,
     gateway: Gateway,
     owner: Lazy<Owner>,
+    read_batches: ReadBatches,
     operators: Operators,
     inquiries: Inquiries,
     seconding: seconding::Wait,
@@ -198,6 +201,7 @@ impl Core {
             router: Router::new(config.router.clone(), router_ids, seed ^ u64::from(shard)),
             gateway: Gateway::new(&config, formats.capabilities()),
             owner: Lazy::new(owner),
+            read_batches: ReadBatches::default(),
             operators: Operators::new(RequestIds::new(shard, TAG_CRAWL, 0)),
             inquiries: Inquiries::new(RequestIds::new(shard, TAG_HEALTH, 0)),
             seconding: seconding::Wait::default(),
@@ -481,6 +485,9 @@ impl Core {
         self.pager.handle_timeout(now);
         self.router.handle_timeout(now);
         self.steer_gateway(Gateway::handle_timeout);
+        if self.read_batches_due().is_some_and(|at| at <= now.mono) {
+            self.flush_read_batches();
+        }
         let counters = [&self.counters, &self.gateway.counters, &self.owner.counters];
         let requests = counters.into_iter().map(Counters::requests).sum();
         self.owner.note_requests(requests, now);
@@ -507,6 +514,7 @@ impl Core {
             self.pager.poll_timeout(),
             self.router.poll_timeout(),
             self.gateway.poll_timeout(),
+            self.read_batches_due(),
             self.owner.timeout(Owner::poll_timeout),
         ];
         earliest(parts)
@@ -709,8 +717,8 @@ impl Core {
     #[must_use]
     pub fn has_room_for(&self, requests: usize, bytes: usize) -> bool {
         self.gateway.has_room_for(requests, bytes)
-            && self.owner.has_room(bytes)
-            && self.handed_over.1 + requests <= self.config.operations_max
+            && self.owner.has_room(self.read_batches.bytes() + bytes)
+            && self.handed_over.1 + self.read_batches.len() + requests <= self.config.operations_max
     }
 
     /// Whether each read waits for a majority, so that no shard answers one at once. That is not so
@@ -724,13 +732,19 @@ impl Core {
     /// The number of clients' requests in progress.
     #[must_use]
     pub fn client_operations_len(&self) -> usize {
-        self.gateway.operations_len().0 + self.owner.waits_len().0 + self.handed_over.0
+        self.gateway.operations_len().0
+            + self.owner.waits_len().0
+            + self.handed_over.0
+            + self.read_batches.clients_len()
     }
 
     /// The number of all requests in progress, including those that wait for the disk.
     #[must_use]
     pub fn operations_len(&self) -> usize {
-        self.gateway.operations_len().1 + self.owner.waits_len().1 + self.handed_over.1
+        self.gateway.operations_len().1
+            + self.owner.waits_len().1
+            + self.handed_over.1
+            + self.read_batches.len()
     }
 
     /// The number of other nodes' members in the routing view; 0 on all shards but shard 0.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use proto::chord::LookupResult;
 use proto::message::copies::{Request, Response};
 use proto::time::Now;
-use replication::{Output, Vote};
+use replication::{Output, Replica, Votes};
 
 use super::latency::Latencies;
 use super::request::Terms;
@@ -28,9 +28,9 @@ pub struct Counters {
     pub waited_reads: u64,
     /// Reads that a lease has covered when they arrived.
     pub leased_reads: u64,
-    /// Reads that the vote of their gateway has confirmed.
+    /// Reads that votes have confirmed.
     pub voted_reads: u64,
-    /// Reads, and writes without effect, that waited for a round.
+    /// Reads, and writes without effect, that waited for a round. Those of a read batch count as voted too.
     pub confirmed_reads: u64,
     /// Reads that another shard has served in a visit. They may count as leased or voted too.
     pub visited_reads: u64,
@@ -85,12 +85,15 @@ pub struct Counters {
 }
 
 impl Counters {
-    /// Counts a read on the fast path. If it `is_confirmed` without a vote, it has had a lease.
+    /// Counts a read that a lease or these votes have covered.
     #[inline(always)]
-    pub(super) fn count_proof(&mut self, is_confirmed: bool, vote: Option<Vote>) {
-        match vote {
-            Some(_) => self.voted_reads += 1,
-            None => self.leased_reads += u64::from(is_confirmed),
+    pub(super) fn count_proof(&mut self, replica: &Replica, votes: &Votes) {
+        if replica.uses_leases() {
+            self.leased_reads += 1;
+        } else {
+            self.voted_reads += u64::from(!votes.is_empty());
+            // A host that needs no vote is the only member of its rounds.
+            self.confirmed_reads += u64::from(votes.has_waited() || votes.is_empty());
         }
     }
 

@@ -85,6 +85,9 @@ pub(super) struct Gateway {
     pub(super) slot_map: SlotMap,
     /// Until when there may be operations on keys that this node serves.
     own_until: Duration,
+    /// Whether a client's request on a slot that this shard serves has ended here, perhaps with the answer of another
+    /// host. The votes of the client's next read may be older than that, so the shard voids them.
+    pub(super) has_bypassed_owner: bool,
     steps: VecDeque<(Step, RequestId)>,
     /// The peers that have left a write without an answer, and for how long. The failure detector takes them.
     pub(super) unanswered: VecDeque<(NodeName, Duration)>,
@@ -139,6 +142,7 @@ impl Gateway {
             fences: Fences::new(),
             majority: Majority::default(),
             own_until: Duration::ZERO,
+            has_bypassed_owner: false,
             slot_map: SlotMap::default(),
             steps: VecDeque::new(),
             unanswered: VecDeque::new(),
@@ -726,6 +730,8 @@ impl Gateway {
             }
         }
         let (is_write, is_chained) = (operation.began_as_write(), operation.sequencing.is_chained);
+        let slot = operation.slot_of_client();
+        self.has_bypassed_owner |= slot.is_some_and(|it| cx.owner.replica().is_serving(it));
         let Operation { terms, task, .. } = operation;
         // The gateway of another node tries again after this refusal, so no client sees it.
         let is_repeated = !terms.asker.is_client()

@@ -74,6 +74,7 @@ pub mod latency;
 pub mod operators;
 mod outbox;
 pub mod owner;
+mod read_batches;
 pub mod request;
 pub mod scan;
 pub mod standstill;

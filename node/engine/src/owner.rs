@@ -18,8 +18,9 @@ mod doubt;
 mod eviction;
 mod forming;
 mod memberships;
+mod proofs;
 pub(crate) mod queries;
-mod read_queue;
+pub(crate) mod read_queue;
 mod reads;
 mod recency;
 mod replies;
@@ -42,7 +43,7 @@ use proto::peer::NodeName;
 use proto::slot::{Slot, SlotSet};
 use proto::time::{Now, earliest};
 use proto::version::VersionClock;
-use replication::{Replica, SharedView};
+use replication::{Replica, SharedView, Votes};
 use storage::ShortValue;
 use storage::pool::Lender;
 use storage::shard::{GenerationCounter, Phase, Shard, ShardConfig, WriteError};
@@ -125,6 +126,8 @@ pub struct Owner {
     replies: Replies,
     /// Whether requests that can only read need no confirmation (`reads = local`).
     pub(crate) reads_locally: bool,
+    /// The votes of the requests that are being carried out. Only `Core::with_votes` sets them.
+    pub(crate) votes: Votes,
     /// Requests whose wait has failed, each with whether it is a write.
     failed: VecDeque<(Terms, bool, Failed)>,
     /// Reads that have waited here and have to be repeated. Of each queue, the last one comes first.
@@ -209,6 +212,11 @@ impl Located {
             Prepared::Near(_) | Prepared::Elsewhere(_) => None,
         }
     }
+
+    #[inline(always)]
+    fn slot_of(&self, key: &Key) -> Slot {
+        self.slot.unwrap_or_else(|| key.slot())
+    }
 }
 
 impl Owner {
@@ -240,6 +248,7 @@ impl Owner {
             probes: Vec::new(),
             replies: Replies::default(),
             reads_locally: false,
+            votes: Votes::NONE,
             failed: VecDeque::new(),
             displaced: VecDeque::new(),
             room: Room::new(),
@@ -501,10 +510,13 @@ impl Owner {
     /// deadline of progress.
     pub fn run_timers(&mut self, now: Now) -> BTreeSet<NodeName> {
         self.drops = Slice::DROP;
-        self.shard.sweep(now, |key| {
+        let swept = self.shard.sweep(now, |key| {
             self.counters.expired +=
                 u64::from(self.is_alone || self.replica.is_serving(key.slot()));
         });
+        if swept.expired > 0 {
+            self.replica.handle_expiry();
+        }
         self.take_dropped(now);
         if self.settling.due().is_some_and(|at| at <= now.mono) {
             self.follow_view(now);

@@ -75,7 +75,7 @@ pub const AHEAD_MAX: usize = 32;
 /// The part of the system that has a request after `Core::handle_request`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Taker {
-    /// This shard's owner, which keeps the order of the requests on a slot.
+    /// This shard's owner or one of its read batches, which keep the order of the requests on a slot.
     Shard,
     /// Another shard of this node. It receives the requests on a slot in their order.
     OtherShard,

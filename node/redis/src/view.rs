@@ -51,8 +51,8 @@ pub struct View<'s> {
     pub reads: [u64; 2],
     /// Whether the program has listed keys, and so depends on all writes of the slot.
     pub has_listed: bool,
-    /// Whether a query has read a key that has no value.
-    pub(super) has_missed: bool,
+    /// Whether it has read a key that has no value.
+    pub has_missed: bool,
     /// Whether it has moved a value or a member to another key, which a full store allows.
     pub has_moved: bool,
 }
@@ -515,9 +515,9 @@ impl<'s> View<'s> {
         let probe = probe.unwrap_or_else(|| self.shard.prepare(key));
         let found = self.shard.pending().read_newest(probe, key, self.now);
         let found = found.ok_or(Abort::Pending)?;
+        self.has_missed |= found.is_none();
         if self.is_query {
             self.indexes.queried.push((*key, probe));
-            self.has_missed |= found.is_none();
             self.budget
                 .spend(query::steps_of_key(found.map(|it| it.value)))?;
         } else {

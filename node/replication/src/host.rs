@@ -6,6 +6,7 @@
 //! when enough hosts of its group have answered that they can write (`SlotState::choose_deputy`). So the host
 //! gives up no slot that the others cannot serve.
 
+mod batch_quorums;
 mod claimants;
 pub(crate) mod context;
 pub(crate) mod credit;
@@ -31,6 +32,7 @@ use proto::rank::Rank;
 use proto::slot::Slot;
 use storage::wal::names::Lsn;
 
+use self::batch_quorums::BatchQuorums;
 use self::claimants::Claimants;
 use self::floor_table::Floors;
 use self::hang::{DiskState, Hang};
@@ -74,6 +76,7 @@ pub(crate) struct Host {
     pub(crate) scheduler: Scheduler,
     pub(crate) outbox: Outbox,
     pub(crate) rounds: Rounds,
+    pub(crate) batch_quorums: Unhashed<BatchQuorums>,
     pub(crate) promises: Promises,
     pub(crate) room: Room,
     pub(crate) hang: Hang,
@@ -137,6 +140,7 @@ impl Host {
             scheduler,
             outbox: Outbox::default(),
             rounds: Rounds::default(),
+            batch_quorums: Unhashed::default(),
             promises: Promises::default(),
             room: Room::default(),
             hang: Hang::default(),

@@ -118,10 +118,11 @@ pub use self::host::rate::{Booker, Booking, Ledger};
 pub use self::output::Output;
 pub use self::replica::Replica;
 pub use self::report::{CopiesReport, DoubtReport, Tenure, WorkCounts};
-pub use self::rounds::{Question, Vote};
+pub use self::rounds::{Question, Votes};
 pub use self::rules::Protocol;
 pub use self::rules::ranked::{Choice, choose, rank_of};
 pub use self::slot::SlotState;
+pub use self::stream::route::QuorumId;
 
 /// The view that all shards route by.
 pub type SharedView = std::sync::Arc<proto::chord::RoutingView>;

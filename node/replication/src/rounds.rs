@@ -2,30 +2,35 @@
 //!
 //! A reply for which the owner has written nothing waits until a majority has answered a *round* that left after
 //! the request arrived. Each *voter*, a shard of a peer, answers with the set of slots for which it still has this
-//! shard's term, and the read's slot has to be in it. One round serves all reads of a turn. With a *lease* from an
-//! earlier round, a read need not wait, and neither does one with its gateway's *vote*.
+//! shard's term, and the read's slot has to be in it. An answer also covers later reads: by a *lease*, or by a *vote*
+//! which shows that the set still holds (`proofs`).
 //!
-//! `add` queues a read at its *quorum*, the voters that can confirm it. `send` probes enough of them at the end of the
-//! turn, and `judge` turns their answers into `verdicts`. A *ticket* is the caller's number for a read.
+//! `add` queues a read at its *quorum*, the voters that can confirm it, and `batches` a read batch. `send` probes enough
+//! of them at the end of the turn, and `judge` turns their answers into `verdicts` and `voted`. A *ticket* is the caller's
+//! number for a read or a read batch.
 
+mod batches;
 pub(crate) mod promises;
+mod proofs;
 mod quorum;
 #[cfg(test)]
 mod tests;
 mod voters;
+mod votes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
 use proto::membership::Term;
-use proto::message::round::{Generation, Probes, RoundAnswer, RoundProbe};
+use proto::message::round::{Probes, RoundAnswer, RoundProbe};
 use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
 
 use self::promises::PROMISE_TIME;
 use self::quorum::{Majorities, Need, Quorum, Wait};
-use self::voters::{Probe, Voter, VoterId, Voters};
+use self::voters::{Probe, VoterId, Voters};
+pub use self::votes::Votes;
 use crate::stream::route::{PeerId, Peers, QuorumId};
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -37,6 +42,9 @@ pub(crate) struct Rounds {
     pub(crate) tie: u64,
     /// The number of the next round.
     round: u64,
+    /// A vote counts only for the set of this round or a later one. For an absence, it needs `absences_from` too.
+    votes_from: u64,
+    absences_from: u64,
     voters: Voters,
     quorums: Vec<Quorum>,
     ids: BTreeMap<Majorities, QuorumId>,
@@ -56,6 +64,8 @@ pub(crate) struct Rounds {
     pub(crate) questions: VecDeque<(PeerId, Question)>,
     /// The tickets of the reads that wait no longer, each with whether it is confirmed.
     pub(crate) verdicts: VecDeque<(u32, bool)>,
+    /// The tickets of the read batches that wait no longer, each with its votes. Those of a quorum keep their order.
+    pub(crate) voted: VecDeque<(u32, Votes)>,
     /// When `handle_timeout` has to ask further voters.
     pub(crate) due: Option<Duration>,
 }
@@ -67,13 +77,6 @@ pub enum Question {
     Round(u8, RoundProbe),
     /// For [`crate::Replica::handle_probes`] on the shard of the first slot.
     Slots(Probes),
-}
-
-/// The generation that a peer had after some reads had arrived there.
-#[derive(Clone, Copy, Debug)]
-pub struct Vote {
-    pub(crate) peer: PeerId,
-    pub(crate) generation: Generation,
 }
 
 impl Rounds {
@@ -92,11 +95,17 @@ impl Rounds {
     pub(crate) fn quorum(&mut self, slot: Slot, majorities: &[(Peers, usize)]) -> QuorumId {
         let mut voters = |peers: &Peers| peers.iter().map(|it| self.voters.of(*it, slot)).collect();
         let shared = majorities.iter().filter(|(_, needed)| *needed > 0);
-        let majorities = shared
+        let mut majorities: Majorities = shared
             .map(|(peers, needed)| (voters(peers), *needed))
             .collect();
+        // Groups of the same hosts share their quorum, and so their read batches, in whatever order they follow the owner.
+        majorities.iter_mut().for_each(|it| it.0.sort_unstable());
         *self.ids.entry(majorities).or_insert_with_key(|majorities| {
-            self.quorums.push(Quorum::new(majorities.clone()));
+            let quorum = Quorum::new(majorities.clone());
+            quorum
+                .voters()
+                .for_each(|it| self.voters[it].quorums.0 += 1);
+            self.quorums.push(quorum);
             QuorumId(self.quorums.len() - 1)
         })
     }
@@ -107,12 +116,18 @@ impl Rounds {
         if self.busy.is_empty() && self.needy.is_empty() {
             self.quorums.clear();
             self.ids.clear();
+            self.voters.all.iter_mut().for_each(|it| it.quorums.0 = 0);
         }
     }
 
-    /// Expects no answers to the probes so far, because a new link carries none of them.
-    pub(crate) fn handle_new_link(&mut self, peer: PeerId) {
-        self.voters.of_peer(peer).for_each(Voter::handle_new_link);
+    /// Expects no answers to the probes so far. `host` is the digest of the peer's name, if it gives votes on this link.
+    pub(crate) fn handle_new_link(&mut self, peer: PeerId, host: Option<u64>) {
+        self.voters
+            .handle_new_link(peer, host.filter(|_| !self.uses_leases));
+    }
+
+    pub(crate) fn gives_votes(&self, peer: PeerId) -> bool {
+        self.voters.gives_votes(peer)
     }
 
     pub(crate) fn shards(&self, peer: PeerId) -> u8 {
@@ -123,68 +138,10 @@ impl Rounds {
     pub(crate) fn reset(&mut self, peer: PeerId, shards: u8) {
         // The waiting reads may have counted on these probes and answers, so they need another round.
         self.voters.reset(peer, shards);
+        // Unlike single reads, read batches do not move to the quorum that takes the place of theirs.
+        self.end_batches(Some(peer));
         for at in 0..self.busy.len() {
             self.want(self.busy[at], Need::Majority, self.now);
-        }
-    }
-
-    /// Whether a lease covers a read that has arrived by `now`. The read may renew it.
-    #[inline(always)]
-    pub(crate) fn use_lease(&mut self, id: QuorumId, slot: Slot, now: Duration) -> bool {
-        let now = if planted::takes(Shortcut::LeaseByOldClock) {
-            self.now
-        } else {
-            now
-        };
-        let is_leased = self.is_leased(id, slot, now);
-        if is_leased && self.quorums[id.0].renew_at <= now {
-            self.want(id, Need::Renewal, now);
-        }
-        is_leased
-    }
-
-    /// Whether a lease covers a read, and is too young to be renewed.
-    #[inline]
-    pub(crate) fn has_fresh_lease(&self, id: QuorumId, slot: Slot, now: Duration) -> bool {
-        now < self.quorums[id.0].renew_at && self.is_leased(id, slot, now)
-    }
-
-    #[inline(always)]
-    fn is_leased(&self, id: QuorumId, slot: Slot, now: Duration) -> bool {
-        self.quorums[id.0].is_majority(&self.voters, |it| now < it.leased_until && it.has(slot))
-    }
-
-    /// Whether a vote confirms a read. If only a newer set is missing for that, the next round fetches it.
-    #[inline]
-    pub(crate) fn use_vote(&mut self, id: QuorumId, slot: Slot, vote: Vote) -> bool {
-        let is_voted = self.is_voted(id, slot, vote);
-        if !is_voted {
-            self.ask_for_set(id, vote.peer);
-        }
-        is_voted
-    }
-
-    /// Whether this host and the sender of a vote are a majority, and the set of the sender's shard still has the slot.
-    #[inline]
-    pub(crate) fn is_voted(&self, id: QuorumId, slot: Slot, vote: Vote) -> bool {
-        self.quorums[id.0].is_majority(&self.voters, |it| {
-            it.peer == vote.peer && it.generation == Some(vote.generation) && it.has(slot)
-        })
-    }
-
-    /// Makes a peer the preferred voter of the next round, if its votes could spare a quorum the later ones.
-    #[cold]
-    fn ask_for_set(&mut self, id: QuorumId, peer: PeerId) {
-        let quorum = &self.quorums[id.0];
-        if quorum.is_majority(&self.voters, |it| it.peer == peer)
-            && let Some(id) = quorum.voters().find(|it| self.voters[*it].peer == peer)
-        {
-            let voter = &mut self.voters[id];
-            voter.gives_votes = true;
-            // A peer that does not answer must not be preferred again and again.
-            if !voter.is_awaited() && !self.chosen.contains(&id) {
-                self.chosen.push(id);
-            }
         }
     }
 
@@ -219,26 +176,17 @@ impl Rounds {
         may_use_lease: bool,
         now: Duration,
     ) -> bool {
-        self.note_time(now);
-        let quorum = &mut self.quorums[id.0];
-        if quorum.waits.is_empty() {
-            if quorum.majorities.is_empty() {
-                self.verdicts.push_back((ticket, true));
-                return false;
-            }
-            quorum.restart_timer(now);
-            self.due = Some(self.due.map_or(quorum.ask_at, |it| it.min(quorum.ask_at)));
-            self.busy.push(id);
+        if self.quorums[id.0].majorities.is_empty() {
+            self.verdicts.push_back((ticket, true));
+            return false;
         }
-        quorum.waits.push_back(Wait {
+        let wait = Wait {
             round: self.round,
             ticket,
-            slot,
+            slot: Some(slot),
             may_use_lease,
-        });
-        if quorum.need < Need::Majority {
-            self.want(id, Need::Majority, now);
-        }
+        };
+        self.enqueue(id, wait, Need::Majority, now);
         true
     }
 
@@ -261,8 +209,9 @@ impl Rounds {
             let quorum = &mut self.quorums[id.0];
             let first = quorum.waits.front().copied();
             quorum.waits.retain(|wait| {
-                let to = moves.get(&wait.slot).filter(|it| **it != Some(*id));
-                moved.extend(to.map(|to| (*wait, *to)));
+                let to = wait.slot.and_then(|slot| moves.get_key_value(&slot));
+                let to = to.filter(|(_, to)| **to != Some(*id));
+                moved.extend(to.map(|(slot, to)| (*wait, *slot, *to)));
                 to.is_none()
             });
             if quorum.waits.front().copied() != first {
@@ -273,18 +222,18 @@ impl Rounds {
         self.plan();
         for (
             Wait {
-                slot,
                 ticket,
                 may_use_lease,
                 ..
             },
+            slot,
             to,
         ) in moved
         {
             match to {
                 None => self.verdicts.push_back((ticket, false)),
                 // A later read could use the lease, and must not overtake this one.
-                Some(to) if may_use_lease && self.use_lease(to, slot, now) => {
+                Some(to) if may_use_lease && self.covers(to, slot, &Votes::NONE, now) => {
                     self.verdicts.push_back((ticket, true));
                     end(slot);
                 }
@@ -322,7 +271,7 @@ impl Rounds {
                 tie: self.tie,
                 epoch: voter.epoch,
                 wants_promise,
-                wants_generation: voter.gives_votes,
+                wants_generation: voter.host.is_some(),
             };
             self.questions
                 .push_back((voter.peer, Question::Round(voter.shard, probe)));
@@ -392,12 +341,14 @@ impl Rounds {
     pub(crate) fn slots(&self) -> BTreeSet<Slot> {
         self.busy()
             .flat_map(|it| &it.waits)
-            .map(|it| it.slot)
+            .filter_map(|it| it.slot)
             .collect()
     }
 
-    pub(crate) const fn is_idle(&self) -> bool {
-        self.busy.is_empty()
+    /// Whether no read waits. Read batches do not count, because they can still go to another owner.
+    pub(crate) fn is_idle(&self) -> bool {
+        let mut waits = self.busy().flat_map(|it| &it.waits);
+        waits.all(|it| it.slot.is_none())
     }
 
     /// The peers that owe answers. Some come twice.
@@ -411,6 +362,18 @@ impl Rounds {
 
     fn busy(&self) -> impl Iterator<Item = &Quorum> {
         self.busy.iter().map(|it| &self.quorums[it.0])
+    }
+
+    #[inline(always)]
+    fn enqueue(&mut self, id: QuorumId, wait: Wait, need: Need, now: Duration) {
+        let quorum = &mut self.quorums[id.0];
+        if quorum.waits.is_empty() {
+            quorum.restart_timer(now);
+            self.due = Some(self.due.map_or(quorum.ask_at, |it| it.min(quorum.ask_at)));
+            self.busy.push(id);
+        }
+        quorum.waits.push_back(wait);
+        self.want(id, need, now);
     }
 
     fn want(&mut self, id: QuorumId, need: Need, now: Duration) {
@@ -446,15 +409,22 @@ impl Rounds {
                         _ => quorum.waits.remove(kept),
                     };
                     has_advanced |= kept == 0;
-                    self.verdicts.push_back((wait.ticket, true));
-                    end(wait.slot);
+                    if let Some(slot) = wait.slot {
+                        self.verdicts.push_back((wait.ticket, true));
+                        end(slot);
+                    } else {
+                        let voters = quorum.voters().map(|it| &self.voters[it]);
+                        let later = voters.filter(|it| wait.is_confirmed_by(it, now));
+                        let votes = Votes::of_round(later.filter_map(|it| it.vote));
+                        self.voted.push_back((wait.ticket, votes));
+                    }
                     continue;
                 }
                 // The voter may have a later term for the slot, or no membership. The next round asks it for the term,
                 // and asks the other voters, which may still confirm the read.
-                if wait.round <= voter.answered && !voter.has(wait.slot) {
+                if wait.round <= voter.answered && wait.is_lacking_in(voter) {
                     has_missed = true;
-                    self.missed.entry(id).or_default().insert(wait.slot);
+                    self.missed.entry(id).or_default().extend(wait.slot);
                 }
                 kept += 1;
             }
@@ -463,6 +433,9 @@ impl Rounds {
             }
             if has_missed {
                 self.want(self.busy[at], Need::Others, now);
+            } else if quorum.waits.back().is_some_and(|it| it.slot.is_none()) {
+                // This read batch may have waited for the end of the probe.
+                self.want(self.busy[at], Need::Votes, now);
             }
         }
         self.plan();

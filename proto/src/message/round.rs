@@ -20,7 +20,7 @@ pub struct RoundProbe {
     pub epoch: Option<u64>,
     /// Whether the sender asks for a promise. If not, it has given up those of its earlier rounds.
     pub wants_promise: bool,
-    /// Whether the sender asks for the generation. It asks only hosts that have sent it a vote.
+    /// Whether the sender asks for the generation. It asks only hosts with [`crate::features::VOTES`].
     pub wants_generation: bool,
 }
 

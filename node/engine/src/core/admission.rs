@@ -1,6 +1,7 @@
 //! The one way of a request on a key into a shard. Requests of servers and native clients come in batches, and those of
 //! peers and other shards in request batches. The owner names the [`Way`] of each, and the shard follows it.
 
+use std::cell::LazyCell;
 use std::iter;
 
 use proto::codec::request_batch::{self, Entry};
@@ -13,12 +14,13 @@ use proto::planted::{self, Shortcut};
 use proto::time::Now;
 use redis_commands::program::Outcome;
 use redis_commands::query::{Cost, Query};
-use replication::Vote;
+use replication::Votes;
 use smallvec::SmallVec;
 use storage::store::Probe;
 
 use super::Core;
-use super::mail::Mail;
+use super::confirming::{Batching, share_of_read};
+use super::mail::RequestBatch;
 use crate::cluster::formats::Support;
 use crate::owner::admission::{Refusal, Source, Way};
 use crate::owner::answers::show;
@@ -26,6 +28,16 @@ use crate::owner::{LocalRead, Located, Prepared, queries};
 use crate::request::{AHEAD_MAX, Asker, AtOnce, Taker, Terms, Ticket, failure};
 
 type OnAnswer<'a> = &'a mut dyn FnMut(&Answer<&[u8]>);
+
+/// The sender of a request batch, which is the gateway of another node.
+#[derive(Clone, Copy)]
+pub(super) struct FromPeer<'a> {
+    pub(super) name: &'a NodeName,
+    /// The bytes that its long answers may take; `None` is no limit.
+    pub(super) room: Option<usize>,
+    /// Whether the requests have just arrived. Otherwise they have waited in a read batch.
+    pub(super) is_new: bool,
+}
 
 impl Core {
     /// Serves a batch of requests. One pass finds out where their keys are and prefetches the records,
@@ -70,14 +82,13 @@ impl Core {
     /// The fast path of a read whose key was located in this turn.
     #[inline(always)]
     pub fn read_local(&mut self, located: &Located, key: &Key, now: Now) -> LocalRead<'_> {
-        if located.probe().is_some() && self.gateway.may_hold_own(now) {
-            // An earlier write of this client may have to be served first.
+        if located.probe().is_some() && self.may_hold_own(now) {
             return LocalRead::Pending;
         }
         self.now = now;
         self.owner
             .without_effects()
-            .read_local(located, key, None, None, now)
+            .read_local(located, key, None, now)
     }
 
     /// The fast path of a query, one of whose keys was located in this turn. Returns its reply, unless it has to
@@ -90,13 +101,19 @@ impl Core {
         query: &Query<'_>,
         now: Now,
     ) -> Option<(&[u8], Cost)> {
-        if self.capabilities.names != Support::On || self.gateway.may_hold_own(now) {
+        if self.capabilities.names != Support::On || self.may_hold_own(now) {
             return None;
         }
         self.now = now;
         self.owner
             .without_effects()
             .query_local(located, key, query, now)
+    }
+
+    /// Whether an earlier request of a client may wait outside the owner, and has to be served before its next read.
+    #[inline(always)]
+    fn may_hold_own(&self, now: Now) -> bool {
+        !self.read_batches.is_empty() || self.gateway.may_hold_own(now)
     }
 
     /// Handles a client's request to one of this shard's own servers (DHT API or admin), which gets
@@ -164,18 +181,49 @@ impl Core {
         Terms::new(asker, now, now + self.config.request_deadline)
     }
 
-    /// Takes the entries of some request batches from `bytes`, and serves them. They are mail unless a `peer`
-    /// has sent them, perhaps with its `vote`. Returns `None` at an invalid entry.
-    #[inline(never)]
-    pub(super) fn serve_request_batches(
+    /// Carries out requests that have these votes. They go along into mail and read batches, but not into the gateway or
+    /// the table of replies, where another attempt may begin.
+    #[inline(always)]
+    pub(super) fn with_votes<T>(&mut self, votes: &Votes, serve: impl FnOnce(&mut Self) -> T) -> T {
+        assert!(self.owner.votes.is_empty(), "votes serve one attempt");
+        let owner = self.owner.without_effects();
+        if std::mem::take(&mut self.gateway.has_bypassed_owner) {
+            owner.replica.void_votes();
+        }
+        owner.votes = *votes;
+        let result = serve(self);
+        self.owner.without_effects().votes = Votes::NONE;
+        result
+    }
+
+    /// Like [`Core::serve_request_batches`], for one of a peer.
+    pub(super) fn serve_peer(
         &mut self,
-        peer: Option<&NodeName>,
-        vote: Option<Vote>,
-        request_batches: &[Mail],
+        peer: FromPeer<'_>,
+        request_batch: &RequestBatch,
         bytes: &mut &[u8],
     ) -> Option<()> {
-        let may_read = vote.is_some() || !self.confirms_reads();
-        let request_batches = request_batches.iter().filter_map(Mail::as_request_batch);
+        self.owner.without_effects().room.of_batch = peer.room;
+        let served = self.with_votes(&request_batch.votes, |core| {
+            core.serve_request_batches(Some(peer), iter::once(request_batch), bytes)
+        });
+        self.owner.without_effects().room.type_suffices = None;
+        served
+    }
+
+    /// Takes the entries of some request batches from `bytes`, and serves them. They are of this node's clients unless a
+    /// `peer` has sent them. Returns `None` at an invalid entry.
+    #[inline(never)]
+    pub(super) fn serve_request_batches<'a>(
+        &mut self,
+        peer: Option<FromPeer<'_>>,
+        request_batches: impl Iterator<Item = &'a RequestBatch>,
+        bytes: &mut &[u8],
+    ) -> Option<()> {
+        let may_read = !self.owner.votes.is_empty() || !self.owner.needs_votes();
+        let (new, all) = (peer.filter(|it| it.is_new), *bytes);
+        let may_wait = new.filter(|_| self.owner.needs_votes() && self.has_room(all.len()));
+        let share = LazyCell::new(|| share_of_read(all, peer?.room));
         let mut all_terms = request_batches.flat_map(|it| iter::repeat_n(&it.terms, it.len));
         // The slots of the peer's requests that the shard has not carried out.
         let mut refused = Vec::new();
@@ -190,7 +238,7 @@ impl Core {
                 ahead.push((located, entry, terms));
             }
             let entries = ahead.as_mut_slice();
-            self.counters.owner_requests += peer.map_or(0, |_| entries.len() as u64);
+            self.counters.owner_requests += new.map_or(0, |_| entries.len() as u64);
             for (located, ..) in &mut *entries {
                 self.warm(&mut located.prepared);
             }
@@ -201,8 +249,12 @@ impl Core {
                     // A pipeline that is passed on travels one request at a time, so a claim is quicker.
                     self.owner.hasten(entry.slot, self.now);
                     self.refuse_entry(terms.asker.with_id(entry.id));
-                } else if !(may_read && self.read_entry(entry, located, terms, vote))
-                    && self.admit_entry(peer, entry, located, terms)? != Taker::Shard
+                } else if !(may_read && self.read_entry(entry, located, terms))
+                    && !may_wait.is_some_and(|it| {
+                        self.batch_entry(it.name, (entry, located), terms, || *share)
+                    })
+                    && self.admit_entry(peer.map(|it| it.name), entry, located, terms)?
+                        != Taker::Shard
                     && peer.is_some()
                 {
                     refused.push(entry.slot);
@@ -218,16 +270,10 @@ impl Core {
     /// Answers a GET or a query straight from the store, unless it has to wait. Its slot needs no check, because
     /// a wrong one changes nothing, and misleads only its sender.
     #[inline(always)]
-    fn read_entry(
-        &mut self,
-        entry: &Entry<'_>,
-        located: &Located,
-        terms: &Terms,
-        vote: Option<Vote>,
-    ) -> bool {
+    fn read_entry(&mut self, entry: &Entry<'_>, located: &Located, terms: &Terms) -> bool {
         match entry.kind {
-            kind::GET => self.may_pass(terms) && self.get_entry(entry, located, terms, vote),
-            kind::CHANGE => self.may_pass(terms) && self.query_entry(entry, located, terms, vote),
+            kind::GET => self.may_pass(terms) && self.get_entry(entry, located, terms),
+            kind::CHANGE => self.may_pass(terms) && self.query_entry(entry, located, terms),
             _ => false,
         }
     }
@@ -239,16 +285,10 @@ impl Core {
     }
 
     #[inline(never)]
-    fn query_entry(
-        &mut self,
-        entry: &Entry<'_>,
-        located: &Located,
-        terms: &Terms,
-        vote: Option<Vote>,
-    ) -> bool {
+    fn query_entry(&mut self, entry: &Entry<'_>, located: &Located, terms: &Terms) -> bool {
         let owner = self.owner.without_effects();
         let Some(outcome) = queries::program_in(entry)
-            .and_then(|it| owner.query_for(terms, (located, &entry.key), it, vote, self.now))
+            .and_then(|it| owner.query_for(terms, (located, &entry.key), it, self.now))
         else {
             return false;
         };
@@ -257,15 +297,9 @@ impl Core {
         true
     }
 
-    fn get_entry(
-        &mut self,
-        entry: &Entry<'_>,
-        located: &Located,
-        terms: &Terms,
-        vote: Option<Vote>,
-    ) -> bool {
+    fn get_entry(&mut self, entry: &Entry<'_>, located: &Located, terms: &Terms) -> bool {
         let owner = self.owner.without_effects();
-        let Some(found) = owner.read_for(terms, located, &entry.key, vote, self.now) else {
+        let Some(found) = owner.read_for(terms, located, &entry.key, self.now) else {
             return false;
         };
         self.outbox
@@ -301,18 +335,36 @@ impl Core {
         probe: Option<Probe>,
         at_once: Option<OnAnswer<'_>>,
     ) -> Taker {
-        if matches!(source, Source::Client)
-            && let Err(failed) = self.gateway.accept(terms.asker, request)
-        {
+        let is_new = matches!(source, Source::Client);
+        if is_new && let Err(failed) = self.gateway.accept(terms.asker, request) {
             self.outbox.answer(terms.asker, &Answer::Failed(failed));
             return Taker::Elsewhere;
         }
+        let mut way = self.way(source, terms, request, probe);
+        if is_new && (self.owner.needs_votes() || !self.read_batches.is_empty()) {
+            match self.batch_request(terms, request, &way) {
+                Batching::Joined => return Taker::Shard,
+                Batching::Passed => {}
+                Batching::Flushed => way = self.way_again(terms, request),
+            }
+        }
+        self.follow(way, terms, request, at_once)
+    }
+
+    #[inline(always)]
+    fn way(
+        &mut self,
+        source: Source<'_>,
+        terms: &Terms,
+        request: &mut Request<&[u8]>,
+        probe: Option<Probe>,
+    ) -> Way {
         // Only the question about a write or a program can begin evictions.
         let owner = match request.action {
             Action::Get => self.owner.without_effects(),
             _ => &mut *self.owner,
         };
-        let way = owner.way(
+        owner.way(
             (source, &terms.asker),
             request,
             probe,
@@ -323,8 +375,13 @@ impl Core {
                     && self.gateway.must_wait(terms, &it.key)
             },
             self.now,
-        );
-        self.follow(way, terms, request, at_once)
+        )
+    }
+
+    /// The way of a client's request after earlier reads of its sequence have gone theirs.
+    #[cold]
+    fn way_again(&mut self, terms: &Terms, request: &mut Request<&[u8]>) -> Way {
+        self.way(Source::Client, terms, request, None)
     }
 
     /// Admits a request that has waited in the gateway. It keeps its place in its sequence if it has to wait on.

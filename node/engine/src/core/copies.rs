@@ -142,12 +142,7 @@ impl Core {
             let out = self.outbox.frames_to(to);
             match question {
                 // The slot with the number of a shard is on that shard.
-                Question::Round(shard, mut probe) => {
-                    // The vote may have come from a program that the host no longer runs.
-                    probe.wants_generation =
-                        probe.wants_generation && self.gateway.slot_map.takes_votes(to);
-                    round::encode_probe(out, id(shard.into()), &probe);
-                }
+                Question::Round(shard, probe) => round::encode_probe(out, id(shard.into()), &probe),
                 Question::Slots(probes) => codec::encode(
                     out,
                     id(probes.slots[0].0.number()),

@@ -88,6 +88,9 @@ impl Core {
             self.gateway.wake_served(|slot| replica.is_serving(slot));
             return self.settle();
         }
+        if self.serve_read_batches() {
+            return self.settle();
+        }
         self.owner.note_settled();
         while let Some(()) = self.owner.without_effects().poll_answer(
             now,

@@ -24,17 +24,17 @@ impl Core {
         let mut mail = parcel.mail.into_iter();
         while let rest @ [first, ..] = mail.as_slice() {
             // Request batches in a row are served together, so that the cache misses of several connections overlap.
-            let request_batches = rest
-                .iter()
-                .take_while(|it| it.as_request_batch().is_some())
-                .count();
             if let Mail::RequestBatch(first) = first {
+                let row = rest.iter().map_while(Mail::as_request_batch);
+                let row = row.take_while(|it| it.votes == first.votes);
+                let request_batches = row.clone().count();
                 let mut entries = &parcel.values.0[first.start..];
-                let served =
-                    self.serve_request_batches(None, None, &rest[..request_batches], &mut entries);
+                let served = self.with_votes(&first.votes, |core| {
+                    core.serve_request_batches(None, row, &mut entries)
+                });
                 served.expect("another shard has encoded the runs");
-            }
-            if let Some(other) = mail.nth(request_batches) {
+                mail.nth(request_batches - 1);
+            } else if let Some(other) = mail.next() {
                 self.take_mail(other, &parcel.values);
             }
         }
@@ -68,7 +68,9 @@ impl Core {
         self.handed_over.0 += usize::from(terms.asker.is_client());
         // The answer to a request of a peer's request batch does not come back as an answer.
         self.handed_over.1 += usize::from(!terms.asker.is_batched());
-        self.outbox.parcel(shard).add_request(terms, request);
+        self.outbox
+            .parcel(shard)
+            .add_request(terms, &self.owner.votes, request);
         Taker::OtherShard
     }
 

@@ -300,9 +300,8 @@ impl Core {
 
     /// A path to a host with these features is up.
     pub(super) fn take_features(&mut self, host: &NodeName, features: u64) {
-        let shards = features::shards(features);
         self.gateway.slot_map.set_features(host, features);
-        self.owner.replica.handle_link(host, shards);
+        self.owner.replica.handle_link(host, features);
         if let Some(roster) = &mut self.roster {
             roster.handle_link(host);
             if self

@@ -11,16 +11,16 @@ use proto::codec::{batch, kind};
 use proto::key::Key;
 use proto::planted::{self, Shortcut};
 use proto::time::Now;
-use redis_commands::program::{Outcome, only_command};
+use redis_commands::program::Outcome;
 use redis_commands::query::Cost;
-use replication::Vote;
+use replication::Votes;
 use smallvec::SmallVec;
 
 use super::Core;
 use super::mail::{Mail, Parcel};
 use crate::ids;
 use crate::owner::answers::show;
-use crate::owner::{Located, queries};
+use crate::owner::{Located, Owner, queries};
 use crate::request::{AHEAD_MAX, Asker, Terms};
 
 /// The mails at the start of a parcel that a visit can serve, all or none. Answers among them stay in the parcel.
@@ -44,21 +44,25 @@ struct Read<'a> {
     terms: Terms,
     /// Whether it is in the frame of another node's gateway, and not in a request batch of the visitor.
     is_forwarded: bool,
-    /// The vote of that gateway.
-    vote: Option<Vote>,
+    /// The place of its votes among those of the visit.
+    votes: usize,
     /// The program of a query. A GET has none.
     program: Option<&'a [u8]>,
     /// The length of a query's outcome and its cost, once it has run.
     outcome: (usize, Cost),
 }
 
-type Reads<'a> = SmallVec<[Read<'a>; AHEAD_MAX]>;
+#[derive(Default)]
+struct Reads<'a> {
+    all: SmallVec<[Read<'a>; AHEAD_MAX]>,
+    votes: SmallVec<[Votes; 2]>,
+}
 
 impl Visit {
     /// The visit for a parcel, unless a write or other mail comes before its first read. This needs no lock.
     #[must_use]
     pub fn of(visitor: &Core, parcel: &Parcel) -> Option<Self> {
-        let needs_votes = visitor.confirms_reads();
+        let needs_votes = visitor.owner.needs_votes();
         let (mut mails, mut reads) = (0, 0);
         for mail in &parcel.mail {
             match count_reads(mail, parcel, needs_votes) {
@@ -93,7 +97,7 @@ impl Core {
             return false;
         };
         {
-            let mut reads = Reads::new();
+            let mut reads = Reads::default();
             if !owner.admit_visit(visit, parcel, &mut reads, now)
                 || !owner.try_visit(&mut reads, &mut self.visit_outcomes, now)
             {
@@ -141,14 +145,14 @@ impl Core {
             return false;
         }
         for mail in &parcel.mail[..visit.mails] {
-            let (terms, bytes, len, vote) = match mail {
+            let (terms, bytes, len, votes) = match mail {
                 // The gateway here may hold an earlier write of the same client.
                 Mail::RequestBatch(_) if self.gateway.may_hold_own(now) => return false,
                 Mail::RequestBatch(request_batch) => (
                     request_batch.terms,
                     &parcel.values.0[request_batch.start..],
                     request_batch.len,
-                    None,
+                    request_batch.votes,
                 ),
                 Mail::Frame { from, .. } if self.peers.is_shut_out(from, now.mono) => return false,
                 Mail::Frame {
@@ -161,23 +165,27 @@ impl Core {
                     let (entries, vote) =
                         request_batch::split(header.kind, body).expect("its reads were counted");
                     let terms = self.terms(Asker::Gateway(*reply));
-                    (terms, entries, READS_MAX, self.owner.vote_of(from, vote))
+                    let vote = vote.filter(|_| self.confirms_reads());
+                    (terms, entries, READS_MAX, Votes::of_gateway(from, vote))
                 }
                 _ => continue,
             };
+            if reads.votes.last() != Some(&votes) {
+                reads.votes.push(votes);
+            }
             for entry in request_batch::entries(bytes).take(len) {
-                reads.push(Read {
+                reads.all.push(Read {
                     located: self.owner.locate_in(Some(entry.slot), &entry.key),
                     key: entry.key,
                     terms: terms.with_id(entry.id),
                     is_forwarded: matches!(mail, Mail::Frame { .. }),
-                    vote,
+                    votes: reads.votes.len() - 1,
                     program: queries::program_in(&entry),
                     outcome: Default::default(),
                 });
             }
         }
-        for read in reads.iter_mut() {
+        for read in &mut reads.all {
             self.warm(&mut read.located.prepared);
         }
         true
@@ -186,13 +194,13 @@ impl Core {
     /// Returns whether this shard can answer all reads without a turn. An answer cannot be taken back, and only a
     /// query's run tells the length of its reply. So all queries run first, and their `outcomes` are kept.
     fn try_visit(&mut self, reads: &mut Reads<'_>, outcomes: &mut Vec<u8>, now: Now) -> bool {
-        let (owner, mut work) = (self.owner.without_effects(), 0);
+        let mut work = 0;
         outcomes.clear();
-        reads.iter_mut().all(|read| {
+        let mut admits = |owner: &mut Owner, read: &mut Read<'_>| {
             let steps = match read.program {
-                None => owner.quiet_read_bytes(&read.located, &read.key, read.vote, now),
+                None => owner.quiet_read_bytes(&read.located, &read.key, now),
                 Some(program) => owner
-                    .query_quietly((&read.located, &read.key), program, read.vote, now)
+                    .query_quietly((&read.located, &read.key), program, now)
                     .map(|(outcome, cost)| {
                         outcomes.extend_from_slice(outcome);
                         read.outcome = (outcome.len(), cost);
@@ -202,57 +210,81 @@ impl Core {
             };
             work += steps.unwrap_or(0);
             steps.is_some() && work <= STEPS_MAX
+        };
+        let mut rows = reads.all.chunk_by_mut(|a, b| a.votes == b.votes);
+        rows.all(|row| {
+            self.with_votes(&reads.votes[row[0].votes], |core| {
+                let owner = core.owner.without_effects();
+                row.iter_mut().all(|read| admits(owner, read))
+            })
         })
     }
 
-    fn answer_visit(&mut self, owner: &mut Self, reads: &[Read<'_>], now: Now) {
-        let visited = owner.owner.without_effects();
-        let wanted_round = visited.replica.wants_round();
+    fn answer_visit(&mut self, owner: &mut Self, reads: &Reads<'_>, now: Now) {
+        let wanted_round = owner.replica().wants_round();
         let buffer = std::mem::take(&mut self.visit_outcomes);
         let mut outcomes = &buffer[..];
-        for read in reads {
-            if read.program.is_some() {
-                let (bytes, cost) = read.outcome;
-                let outcome = outcomes.split_off(..bytes).expect("the query has run");
-                visited.count_query(Some(&read.terms), read.vote, cost, now);
-                self.outbox
-                    .answer(read.terms.asker, &Outcome::answer(outcome));
-            } else {
-                let found = visited.read_for(&read.terms, &read.located, &read.key, read.vote, now);
-                self.outbox.answer(
-                    read.terms.asker,
-                    &show(found.expect("the owner has admitted the read")),
-                );
-            }
-            if read.is_forwarded {
-                owner.counters.owner_requests += 1;
-            } else {
-                // The request is not handed to another shard after all.
-                self.outbox.mailed_requests -= 1;
-                self.end_handed_over(read.terms.asker);
-            }
+        for row in reads.all.chunk_by(|a, b| a.votes == b.votes) {
+            owner.with_votes(&reads.votes[row[0].votes], |owner| {
+                for read in row {
+                    self.answer_visited(owner, read, &mut outcomes, now);
+                }
+            });
         }
         self.visit_outcomes = buffer;
-        visited.counters.visited_reads += reads.len() as u64;
+        let visited = owner.owner.without_effects();
+        visited.counters.visited_reads += reads.all.len() as u64;
         assert_eq!(
             visited.replica.wants_round(),
             wanted_round,
             "a visit asks for no round"
         );
     }
+
+    /// Answers one read of a visit. That of a query is at the start of `outcomes`.
+    #[inline(always)]
+    fn answer_visited(
+        &mut self,
+        owner: &mut Self,
+        read: &Read<'_>,
+        outcomes: &mut &[u8],
+        now: Now,
+    ) {
+        let visited = owner.owner.without_effects();
+        if read.program.is_some() {
+            let (bytes, cost) = read.outcome;
+            let outcome = outcomes.split_off(..bytes).expect("the query has run");
+            visited.count_query(Some(&read.terms), cost, now);
+            self.outbox
+                .answer(read.terms.asker, &Outcome::answer(outcome));
+        } else {
+            let found = visited.read_for(&read.terms, &read.located, &read.key, now);
+            self.outbox.answer(
+                read.terms.asker,
+                &show(found.expect("the owner has admitted the read")),
+            );
+        }
+        if read.is_forwarded {
+            owner.counters.owner_requests += 1;
+        } else {
+            // The request is not handed to another shard after all.
+            self.outbox.mailed_requests -= 1;
+            self.end_handed_over(read.terms.asker);
+        }
+    }
 }
 
 /// The number of GETs and queries in a mail; `None` if it may change its receiver. In a ring that `needs_votes`, so does
-/// a read without one, because only a turn of the owner begins a round.
+/// a read without any, because only a turn of the owner begins a round.
 fn count_reads(mail: &Mail, parcel: &Parcel, needs_votes: bool) -> Option<usize> {
-    let is_read = |entry: Entry<'_>| {
-        entry.kind == kind::GET || queries::program_in(&entry).and_then(only_command).is_some()
-    };
+    let is_read = |entry: Entry<'_>| queries::has_simple_read(&entry);
     match mail {
-        Mail::RequestBatch(request_batch) if !needs_votes => request_batch
-            .entries(&parcel.values)
-            .all(is_read)
-            .then_some(request_batch.len),
+        Mail::RequestBatch(request_batch) if !needs_votes || !request_batch.votes.is_empty() => {
+            request_batch
+                .entries(&parcel.values)
+                .all(is_read)
+                .then_some(request_batch.len)
+        }
         // The owner gets a malformed request batch as mail, and closes its link.
         Mail::Frame { header, body, .. } if kind::is_request_batch(header.kind) => {
             let (mut rest, vote) = request_batch::split(header.kind, body)?;

@@ -51,14 +51,9 @@ impl SlotMap {
         self.hosts.iter().find(|it| it.name == *name)
     }
 
-    /// Whether a path to a host is up, and the host has the feature of votes.
-    pub(crate) fn takes_votes(&self, name: &NodeName) -> bool {
-        self.get(name).is_some_and(|it| it.takes_votes)
-    }
-
     /// Whether a path to a host is up.
     pub(super) fn has(&self, name: &NodeName) -> bool {
-        self.place(name).is_some()
+        self.get(name).is_some()
     }
 
     #[inline]

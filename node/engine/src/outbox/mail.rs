@@ -13,7 +13,7 @@ use proto::message::scan::{Page, Scan};
 use proto::message::{Answer, Message, ReplyTo, Request, RequestId, Role};
 use proto::peer::NodeName;
 use proto::slot::Slot;
-use replication::SharedView;
+use replication::{SharedView, Votes};
 use storage::store::prefetch_start;
 
 use super::effect::{Demand, RoomEvent};
@@ -49,23 +49,24 @@ pub(crate) struct RequestBatch {
     /// The place of the first entry, and the number of entries.
     pub(crate) start: usize,
     pub(crate) len: usize,
+    /// The votes for its reads.
+    pub(crate) votes: Votes,
 }
 
 impl Parcel {
     /// Adds a request to the last request batch, or begins one.
     #[inline(always)]
-    pub(crate) fn add_request(&mut self, terms: &Terms, request: &Request<&[u8]>) {
+    pub(crate) fn add_request(&mut self, terms: &Terms, votes: &Votes, request: &Request<&[u8]>) {
         let (id, start, len) = (terms.asker.id(), self.values.0.len(), 1);
         match self.mail.last_mut() {
-            Some(Mail::RequestBatch(request_batch))
-                if request_batch.terms.with_id(id) == *terms =>
-            {
+            Some(Mail::RequestBatch(request_batch)) if request_batch.takes(terms, votes) => {
                 request_batch.len += 1;
             }
             _ => self.mail.push(Mail::RequestBatch(RequestBatch {
                 terms: *terms,
                 start,
                 len,
+                votes: *votes,
             })),
         }
         if start == 0 {
@@ -169,6 +170,12 @@ pub(crate) struct Fence {
 }
 
 impl RequestBatch {
+    /// Whether a request with these terms and votes may join it.
+    #[inline(always)]
+    pub(crate) fn takes(&self, terms: &Terms, votes: &Votes) -> bool {
+        self.terms.with_id(terms.asker.id()) == *terms && self.votes == *votes
+    }
+
     pub(crate) fn entries<'a>(
         &self,
         values: &'a Values,

@@ -17,7 +17,7 @@ pub(crate) enum Source<'a> {
     Client,
     /// The gateway of another node.
     Peer(&'a NodeName),
-    /// Another shard of this node.
+    /// Another shard of this node, or a read batch of this shard's clients.
     Mail,
     /// The gateway of this shard, where it has waited.
     Retry,
@@ -77,7 +77,11 @@ impl Owner {
                     Serving::Here | Serving::Elsewhere => {}
                 }
             }
-            (Source::Mail, _) if is_behind(request) => return self.way_around(asker, request, now),
+            (Source::Mail, _)
+                if is_behind(request) && self.shard_of(request) == self.config.shard =>
+            {
+                return self.way_around(asker, request, now);
+            }
             (Source::Retry, _) if self.serving(request) != Serving::Here => {
                 return Way::Hold(self.former_host(request.slot(), now));
             }

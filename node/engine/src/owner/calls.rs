@@ -161,7 +161,7 @@ impl Owner {
         now: Now,
     ) -> Option<Answer<&[u8]>> {
         let slot = request.key.slot();
-        if !self.confirms(request, words) || self.use_lease(slot, now) {
+        if !self.confirms(request, words) || self.use_proof(slot, false, now) {
             return Some(self.seen.insert(Outcome::answer(bytes.into())).as_deref());
         }
         // The call has taken effect, so it fails like a write, and the gateway does not repeat it.
@@ -233,6 +233,7 @@ impl Owner {
             .run(program, request.is_write(), &mut view, absence);
         let (budget, reads, has_listed) = (view.budget.clone(), view.reads, view.has_listed);
         let (mut used, has_moved) = (Vec::new(), view.has_moved);
+        let has_only_values = outcome.is_ok() && !view.has_missed && !has_listed;
         match outcome {
             Ok(_) => used = view.finish(),
             Err(_) => {
@@ -241,15 +242,16 @@ impl Owner {
             }
         }
         self.shard.set_moving(has_moved);
-        let done = self.end_program(
+        let mut done = self.end_program(
             (terms, request),
             outcome,
             (&mut used, reads, has_listed),
             now,
         );
         self.shard.set_moving(false);
-        if done.is_err() {
-            self.programs.take_back(&mut used);
+        match &mut done {
+            Ok((_, trace)) => trace.has_only_values = has_only_values,
+            Err(_) => self.programs.take_back(&mut used),
         }
         self.programs
             .charge(program, budget.used(), start, now.mono);

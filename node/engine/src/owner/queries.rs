@@ -4,16 +4,14 @@
 use proto::codec::kind;
 use proto::codec::request_batch::Entry;
 use proto::key::Key;
-use proto::message::{Action, Edit};
+use proto::message::{Action, Edit, Request};
 use proto::planted::{self, Shortcut};
 use proto::time::Now;
-use redis_commands::program::Outcome;
+use redis_commands::program::{Outcome, only_command};
 use redis_commands::query::{Cost, Query, Words};
 use redis_commands::view::View;
-use replication::Vote;
 use storage::store::Probe;
 
-use super::reads::is_proven;
 use super::{Located, Owner};
 use crate::request::Terms;
 
@@ -36,6 +34,22 @@ pub(crate) fn program_in<'a>(entry: &Entry<'a>) -> Option<&'a [u8]> {
     }
 }
 
+/// Whether a request is a GET or a query, and so may take the fast path.
+#[inline(always)]
+pub(crate) fn is_simple_read(request: &Request<&[u8]>) -> bool {
+    match request.action {
+        Action::Get => true,
+        Action::Change(it) => it.edit == Edit::Query && only_command(it.operand).is_some(),
+        Action::Put { .. } | Action::Delete { .. } => false,
+    }
+}
+
+/// The same for the entry of a request batch.
+#[inline(always)]
+pub(crate) fn has_simple_read(entry: &Entry<'_>) -> bool {
+    entry.kind == kind::GET || program_in(entry).and_then(only_command).is_some()
+}
+
 impl Owner {
     /// The reply to the query of a client of this shard, unless it has to wait. `key` is one of its keys. Like
     /// [`Owner::read_local`], it has no effect but that a round may become due.
@@ -47,9 +61,9 @@ impl Owner {
         query: &Query<'_>,
         now: Now,
     ) -> Option<(&[u8], Cost)> {
-        self.may_read_now(located, key, None, now).then_some(())?;
+        self.may_read_now(located, key, now).then_some(())?;
         let cost = self.run_query(located, key, query, now)?;
-        self.count_query(None, None, cost, now);
+        self.count_query(None, cost, now);
         Some((&self.queries.reply, cost))
     }
 
@@ -59,12 +73,11 @@ impl Owner {
         terms: &Terms,
         (located, key): (&Located, &Key),
         program: &[u8],
-        vote: Option<Vote>,
         now: Now,
     ) -> Option<&[u8]> {
-        self.may_read_now(located, key, vote, now).then_some(())?;
-        let cost = self.run_encoded(located, key, program, vote, now)?;
-        self.count_query(Some(terms), vote, cost, now);
+        self.may_read_now(located, key, now).then_some(())?;
+        let cost = self.run_encoded(located, key, program, now)?;
+        self.count_query(Some(terms), cost, now);
         Some(&self.queries.outcome)
     }
 
@@ -74,28 +87,22 @@ impl Owner {
         &mut self,
         (located, key): (&Located, &Key),
         program: &[u8],
-        vote: Option<Vote>,
         now: Now,
     ) -> Option<(&[u8], Cost)> {
-        self.may_read_quietly(located, key, vote, now)
-            .then_some(())?;
-        let cost = self.run_encoded(located, key, program, vote, now)?;
+        self.may_read_quietly(located, key, now).then_some(())?;
+        let cost = self.run_encoded(located, key, program, now)?;
         Some((&self.queries.outcome, cost))
     }
 
     /// Counts a query that is answered. That of another shard or node has `terms`.
     #[inline]
-    pub(crate) fn count_query(
-        &mut self,
-        terms: Option<&Terms>,
-        vote: Option<Vote>,
-        cost: Cost,
-        now: Now,
-    ) {
+    pub(crate) fn count_query(&mut self, terms: Option<&Terms>, cost: Cost, now: Now) {
         let [misses, hits] = cost.reads;
         self.counters.gets += misses + hits;
         self.counters.hits += hits;
-        self.counters.count_proof(self.must_confirm(false), vote);
+        if self.must_confirm(false) {
+            self.counters.count_proof(&self.replica, &self.votes);
+        }
         match terms {
             Some(terms) => self.counters.count_answer(terms, false, false, now),
             None => self.counters.latencies.reads.record_at_once(),
@@ -107,20 +114,18 @@ impl Owner {
         located: &Located,
         key: &Key,
         program: &[u8],
-        vote: Option<Vote>,
         now: Now,
     ) -> Option<Cost> {
         let words = &mut Words::new();
         let cost = self.run_query(located, key, &Query::decode(program, words)?, now)?;
-        is_proven(vote, cost.has_missed).then_some(())?;
         let Queries { reply, outcome, .. } = &mut self.queries;
         outcome.clear();
         Outcome::encode_reply(reply, outcome);
         (outcome.len() <= self.room.short_bytes).then_some(cost)
     }
 
-    /// Runs a query whose `key` may be read now. It fails if another of its keys has to wait, or if its reply
-    /// needs room.
+    /// Runs a query whose `key` may be read now. It fails if another of its keys has to wait, if an absence lacks its
+    /// proof, or if its reply needs room.
     fn run_query(
         &mut self,
         located: &Located,
@@ -128,7 +133,7 @@ impl Owner {
         query: &Query<'_>,
         now: Now,
     ) -> Option<Cost> {
-        let (probe, slot) = (located.probe()?, located.slot.unwrap_or_else(|| key.slot()));
+        let (probe, slot) = (located.probe()?, located.slot_of(key));
         let cost = {
             let shard = (&self.shard, &mut self.programs.indexes);
             let mut view = View::for_query(shard, slot, self.config.value_max as usize, now);
@@ -141,7 +146,10 @@ impl Owner {
                 && self.pending(*probe, other, Some(slot)).is_some()
                 && !planted::takes(Shortcut::QueryChecksFirstKey)
         };
-        if reply.len() > self.room.short_bytes || keys.iter().any(is_pending) {
+        if reply.len() > self.room.short_bytes
+            || keys.iter().any(is_pending)
+            || cost.has_missed && !self.proves_absence(|| slot, keys.iter().map(|it| &it.0), now)
+        {
             return None;
         }
         for (_, probe) in keys {

@@ -4,8 +4,7 @@
 //! connection and slot, its *queue*, are not answered before it, and are repeated with it. The gateway of
 //! another node does that for its own clients.
 //!
-//! A read is named by its place in the table of `replies`. Most reads meet no other one on their slot. Such a
-//! *lone* read is only noted under the slot, which saves a tenth of a confirmed read's instructions.
+//! A read is named by its place in the table of `replies`.
 //!
 //! While a queue waits here, its slot has no fast path, and none of its requests leaves the node.
 
@@ -20,26 +19,17 @@ pub(super) struct ReadQueues {
     tails: HashTable<Tail>,
     /// By place. Only those of the reads in a queue are valid.
     links: Vec<Link>,
-    /// By the low bits of the slot. The fast path of reads knows no connection.
-    buckets: Box<[Bucket; BUCKETS]>,
-    /// The number of queues and lone reads.
-    len: usize,
+    /// The number of queues, by the low bits of their slots. The fast path of reads knows no connection.
+    buckets: Box<[u32; BUCKETS]>,
     /// The slots of the awaited queues that have ended.
     pub(super) ended: Vec<Slot>,
 }
 
+/// The name of a queue, here and in the read batches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct ReadQueue {
-    pub(super) connection: u64,
-    pub(super) slot: Slot,
-}
-
-/// It has one lone read, or any number of queues.
-#[derive(Clone, Copy, Debug, Default)]
-struct Bucket {
-    len: u32,
-    /// The place of the lone read plus one, or 0.
-    lone: u32,
+pub(crate) struct ReadQueue {
+    pub(crate) connection: u64,
+    pub(crate) slot: Slot,
 }
 
 #[derive(Debug)]
@@ -62,8 +52,7 @@ impl Default for ReadQueues {
         Self {
             tails: HashTable::new(),
             links: Vec::new(),
-            buckets: Box::new([Bucket::default(); _]),
-            len: 0,
+            buckets: Box::new([0; _]),
             ended: Vec::new(),
         }
     }
@@ -73,34 +62,7 @@ impl ReadQueues {
     /// Whether any connection may have a queue on a slot.
     #[inline(always)]
     pub(super) fn may_have(&self, slot: impl FnOnce() -> Slot) -> bool {
-        self.len > 0 && self.buckets[bucket_of(slot())].len > 0
-    }
-
-    /// Notes a lone read, unless other reads are in its bucket. Returns whether it does.
-    #[inline(always)]
-    pub(super) fn push_lone(&mut self, slot: Slot, place: usize) -> bool {
-        let bucket = &mut self.buckets[bucket_of(slot)];
-        let is_lone = bucket.len == 0;
-        if is_lone {
-            *bucket = Bucket {
-                len: 1,
-                lone: place as u32 + 1,
-            };
-            self.len += 1;
-        }
-        is_lone
-    }
-
-    /// The lone read in the bucket of a slot. It may have another slot.
-    pub(super) fn lone(&self, slot: Slot) -> Option<usize> {
-        (self.buckets[bucket_of(slot)].lone as usize).checked_sub(1)
-    }
-
-    #[inline(always)]
-    pub(super) fn remove_lone(&mut self, slot: Slot) {
-        debug_assert!(self.lone(slot).is_some());
-        self.buckets[bucket_of(slot)] = Bucket::default();
-        self.len -= 1;
+        !self.tails.is_empty() && self.buckets[bucket_of(slot())] > 0
     }
 
     pub(super) fn has(&self, queue: ReadQueue) -> bool {
@@ -122,7 +84,6 @@ impl ReadQueues {
 
     /// Adds a read. Returns whether an earlier one is in its queue.
     pub(super) fn push(&mut self, queue: ReadQueue, place: usize) -> bool {
-        debug_assert!(self.lone(queue.slot).is_none());
         let earlier =
             match self
                 .tails
@@ -134,8 +95,7 @@ impl ReadQueues {
                     Some(earlier)
                 }
                 Entry::Vacant(entry) => {
-                    self.buckets[bucket_of(queue.slot)].len += 1;
-                    self.len += 1;
+                    self.buckets[bucket_of(queue.slot)] += 1;
                     entry.insert(Tail {
                         queue,
                         place,
@@ -171,12 +131,11 @@ impl ReadQueues {
             return earlier.is_none().then_some(later);
         }
         let tail = self.tails.find_entry(queue.hash(), |it| it.place == place);
-        let mut tail = tail.expect("the last read of a line is its tail");
+        let mut tail = tail.expect("the last read of a queue is its tail");
         if let Some(earlier) = earlier {
             tail.get_mut().place = earlier;
         } else {
-            self.buckets[bucket_of(queue.slot)].len -= 1;
-            self.len -= 1;
+            self.buckets[bucket_of(queue.slot)] -= 1;
             if tail.remove().0.is_awaited {
                 self.ended.push(queue.slot);
             }
@@ -193,7 +152,7 @@ impl ReadQueues {
 
 impl ReadQueue {
     #[inline(always)]
-    fn hash(self) -> u64 {
+    pub(crate) fn hash(self) -> u64 {
         let both = self.connection.rotate_left(24) ^ u64::from(self.slot.number());
         both.wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(24)
     }

@@ -6,13 +6,10 @@
 
 use proto::key::Key;
 use proto::label::Kind;
-use proto::message::round::Generation;
 use proto::message::{Answer, FailureCode, Request};
-use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
 use proto::time::Now;
-use replication::Vote;
 use storage::store::Probe;
 use storage::store::record::RecordRef;
 
@@ -24,14 +21,13 @@ use crate::request::{Asker, Terms, failure};
 impl Owner {
     /// The fast path of a read. It succeeds if this shard has the key's slot, and the read need not wait.
     /// Its only effect is that a round may become due. The read of another shard or node has `terms`, and
-    /// succeeds only if its answer needs no room. That of another node may have its `vote`.
+    /// succeeds only if its answer needs no room.
     #[inline(always)]
     pub(crate) fn read_local(
         &mut self,
         located: &Located,
         key: &Key,
         terms: Option<&Terms>,
-        vote: Option<Vote>,
         now: Now,
     ) -> LocalRead<'_> {
         let probe = match located.prepared {
@@ -39,12 +35,11 @@ impl Owner {
             Prepared::Near(slot) => return LocalRead::Near(slot),
             Prepared::Elsewhere(slot) => return LocalRead::Elsewhere(slot),
         };
-        if !self.may_read_now(located, key, vote, now) {
+        if !self.may_read_now(located, key, now) {
             return LocalRead::Pending;
         }
-        let is_confirmed = self.must_confirm(false);
         let found = self.shard.read(probe, key, now);
-        if !is_proven(vote, found.is_none())
+        if found.is_none() && !self.proves_absence(|| located.slot_of(key), [key], now)
             || found.is_some_and(|it| match terms {
                 Some(_) => it.value.len() > self.room.short_bytes,
                 None => it.kind != Kind::String || !self.room.take_local(it.value.len()),
@@ -53,7 +48,9 @@ impl Owner {
             return LocalRead::Pending;
         }
         self.evictor.recency.touch(probe, now);
-        self.counters.count_proof(is_confirmed, vote);
+        if self.must_confirm(false) {
+            self.counters.count_proof(&self.replica, &self.votes);
+        }
         self.counters.count_get(found.is_some());
         match terms {
             Some(terms) => self.counters.count_answer(terms, false, false, now),
@@ -70,10 +67,9 @@ impl Owner {
         terms: &Terms,
         located: &Located,
         key: &Key,
-        vote: Option<Vote>,
         now: Now,
     ) -> Option<Option<RecordRef<'_>>> {
-        match self.read_local(located, key, Some(terms), vote, now) {
+        match self.read_local(located, key, Some(terms), now) {
             LocalRead::Value(record) => Some(Some(record)),
             LocalRead::Absent => Some(None),
             LocalRead::Pending | LocalRead::Near(_) | LocalRead::Elsewhere(_) => None,
@@ -82,59 +78,30 @@ impl Owner {
 
     /// The length of a value, if [`Owner::read_for`] would succeed and only count the read.
     #[inline]
-    pub(crate) fn quiet_read_bytes(
-        &self,
-        located: &Located,
-        key: &Key,
-        vote: Option<Vote>,
-        now: Now,
-    ) -> Option<usize> {
-        self.may_read_quietly(located, key, vote, now)
-            .then_some(())?;
+    pub(crate) fn quiet_read_bytes(&self, located: &Located, key: &Key, now: Now) -> Option<usize> {
+        self.may_read_quietly(located, key, now).then_some(())?;
         let found = self.shard.read(located.probe()?, key, now);
         let bytes = found.map_or(0, |it| it.value.len());
-        (is_proven(vote, found.is_none()) && bytes <= self.room.short_bytes).then_some(bytes)
+        let is_proven = found.is_some() || self.proves_absence(|| located.slot_of(key), [key], now);
+        (is_proven && bytes <= self.room.short_bytes).then_some(bytes)
     }
 
     /// Whether this shard serves a key, and its committed value may be shown at once. A round may become due.
     #[inline(always)]
-    pub(super) fn may_read_now(
-        &mut self,
-        located: &Located,
-        key: &Key,
-        vote: Option<Vote>,
-        now: Now,
-    ) -> bool {
+    pub(super) fn may_read_now(&mut self, located: &Located, key: &Key, now: Now) -> bool {
         let Some(probe) = located.probe() else {
             return false;
         };
-        let slot = || located.slot.unwrap_or_else(|| key.slot());
-        let is_confirmed = !self.must_confirm(false)
-            || match vote {
-                Some(vote) => self.replica.use_vote(slot(), vote),
-                None => self.replica.use_lease(slot(), now),
-            };
-        is_confirmed && !self.is_read_held(probe, key, located.slot)
+        self.is_proven(|| located.slot_of(key), now) && !self.is_read_held(probe, key, located.slot)
     }
 
     /// Whether [`Owner::may_read_now`] would be true, and make no round due.
     #[inline(always)]
-    pub(super) fn may_read_quietly(
-        &self,
-        located: &Located,
-        key: &Key,
-        vote: Option<Vote>,
-        now: Now,
-    ) -> bool {
+    pub(super) fn may_read_quietly(&self, located: &Located, key: &Key, now: Now) -> bool {
         let (Some(probe), Some(slot)) = (located.probe(), located.slot) else {
             return false;
         };
-        let is_confirmed = !self.must_confirm(false)
-            || match vote {
-                Some(vote) => self.replica.is_voted(slot, vote),
-                None => self.replica.has_fresh_lease(slot, now),
-            };
-        is_confirmed && !self.is_read_held(probe, key, located.slot)
+        self.is_proven_quietly(slot, now) && !self.is_read_held(probe, key, located.slot)
     }
 
     /// Whether a read may have to wait for a write of its key, or for earlier reads of its slot.
@@ -160,7 +127,12 @@ impl Owner {
             request.slot.unwrap_or_else(|| request.key.slot())
         });
         let until = self.pending(probe, key, request.slot);
-        let needs_round = self.must_confirm(false) && !self.use_lease(slot(), now);
+        let takes_votes = !self.votes.is_empty()
+            && match self.shard.pending().read_newest(probe, key, now) {
+                Some(Some(_)) => true,
+                _ => until.is_none() && self.proves_absence(slot, [key], now),
+            };
+        let needs_round = self.must_confirm(false) && !self.use_proof(slot(), takes_votes, now);
         if until.is_none() && !needs_round && !self.is_reading(&terms.asker, slot) {
             return self.answer_read(terms, probe, key, now);
         }
@@ -225,7 +197,7 @@ impl Owner {
             return None;
         }
         let (connection, slot) = (asker.connection()?, slot());
-        Some(ReadQueue { connection, slot }).filter(|it| self.replies.has_queue(*it))
+        Some(ReadQueue { connection, slot }).filter(|it| self.replies.queues.has(*it))
     }
 
     /// Whether reads of a client's connection and a slot wait here, and may still be repeated.
@@ -239,8 +211,9 @@ impl Owner {
         self.replies.queues.may_have(|| slot)
             && self
                 .replies
+                .queues
                 .tails(slot)
-                .any(|it| it.terms.asker.shard() == shard)
+                .any(|it| self.replies.get(it).terms.asker.shard() == shard)
     }
 
     /// Whether a client's write has to wait for reads, which would see it if they were repeated. Their end
@@ -248,7 +221,7 @@ impl Owner {
     #[inline(never)]
     pub(super) fn waits_for_reads(&mut self, asker: &Asker, key: &Key) -> bool {
         let queue = self.queue(asker, || key.slot());
-        queue.is_some_and(|it| self.replies.watch_end(it))
+        queue.is_some_and(|it| self.replies.queues.watch_end(it))
     }
 
     /// Whether reads have to be repeated, or writes need not wait for reads any longer.
@@ -259,48 +232,6 @@ impl Owner {
 
     pub(crate) fn take_ended_queues(&mut self) -> Vec<Slot> {
         std::mem::take(&mut self.replies.queues.ended)
-    }
-
-    /// Whether the answer to a request has to be confirmed if nothing is written for it.
-    #[inline]
-    pub(crate) const fn must_confirm(&self, is_write: bool) -> bool {
-        self.replica.protocol().confirms_reads() && (is_write || !self.reads_locally)
-    }
-
-    /// Whether each read needs a round or a vote.
-    #[inline]
-    pub(crate) const fn confirms_reads(&self) -> bool {
-        self.must_confirm(false) && !self.replica.uses_leases()
-    }
-
-    /// The vote of this host for all requests that have arrived so far.
-    pub(crate) fn own_vote(&self) -> Option<Generation> {
-        self.confirms_reads().then(|| self.shard.generation())?
-    }
-
-    /// The vote in the request batch of a host, if this shard has a use for it. It serves only that one attempt of the
-    /// reads, so no read that waits or is repeated may keep it.
-    #[inline]
-    pub(crate) fn vote_of(&self, host: &NodeName, sent: Option<Generation>) -> Option<Vote> {
-        self.replica
-            .vote_of(host, sent.filter(|_| self.confirms_reads())?)
-    }
-
-    /// Whether a lease covers a read of a slot.
-    #[inline(always)]
-    pub(super) fn use_lease(&mut self, slot: Slot, now: Now) -> bool {
-        let is_leased = self.replica.use_lease(slot, now);
-        self.counters.leased_reads += u64::from(is_leased);
-        is_leased
-    }
-
-    /// Asks the copies to confirm the request in this place.
-    #[inline]
-    pub(super) fn join_round(&mut self, place: usize, may_use_lease: bool, slot: Slot, now: Now) {
-        let ticket = u32::try_from(place).expect("the requests that wait are bounded");
-        self.counters.confirmed_reads += 1;
-        self.replica.join_round(slot, ticket, may_use_lease, now);
-        self.replica.hurry_read(slot, &mut self.shard, now);
     }
 
     /// Gives a read the newest value of its key, which is durable at `until`. Returns false if that has no room.
@@ -394,11 +325,4 @@ impl Owner {
     fn is_known(&self, key: &Key) -> bool {
         !self.replica.protocol().logs_memberships() || self.serves(|| key.slot())
     }
-}
-
-/// Whether the proof of a read covers what it has found. A vote is older than the read, so it proves no absence: the
-/// value may have expired here since, after a later owner has extended its lifetime.
-#[inline(always)]
-pub(super) const fn is_proven(vote: Option<Vote>, has_missed: bool) -> bool {
-    vote.is_none() || !has_missed
 }

@@ -74,7 +74,6 @@ pub(super) enum Asked {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Queued {
     No,
-    Lone(Slot),
     First,
     Behind,
 }
@@ -158,66 +157,11 @@ impl Replies {
     }
 
     /// Puts a client's read behind the others of its connection and slot.
-    #[inline(always)]
     pub(super) fn join(&mut self, place: usize, slot: Slot) {
-        if self.queues.push_lone(slot, place) {
-            self.waiters[place].queued = Queued::Lone(slot);
-        } else {
-            self.enqueue_lone(slot);
-            self.enqueue(place, slot);
-        }
-    }
-
-    #[inline(never)]
-    pub(super) fn has_queue(&self, queue: ReadQueue) -> bool {
-        match self.lone(queue.slot) {
-            Some((place, slot)) => self.queue_of(place, slot) == queue,
-            None => self.queues.has(queue),
-        }
-    }
-
-    /// The last read of each connection on a slot.
-    pub(super) fn tails(&self, slot: Slot) -> impl Iterator<Item = &Waiter> {
-        let lone = self.lone(slot).filter(|it| it.1 == slot).map(|it| it.0);
-        self.queues
-            .tails(slot)
-            .chain(lone)
-            .map(|place| &self.waiters[place])
-    }
-
-    /// See [`ReadQueues::watch_end`].
-    pub(super) fn watch_end(&mut self, queue: ReadQueue) -> bool {
-        self.enqueue_lone(queue.slot);
-        self.queues.watch_end(queue)
-    }
-
-    /// The lone read in the bucket of a slot, and its own slot.
-    fn lone(&self, slot: Slot) -> Option<(usize, Slot)> {
-        let place = self.queues.lone(slot)?;
-        let Queued::Lone(slot) = self.waiters[place].queued else {
-            unreachable!("a read leaves its bucket when it ends or gets a line")
-        };
-        Some((place, slot))
-    }
-
-    fn queue_of(&self, place: usize, slot: Slot) -> ReadQueue {
-        let connection = self.waiters[place].terms.asker.connection();
-        let connection = connection.expect("only clients have lines");
-        ReadQueue { connection, slot }
-    }
-
-    #[inline(never)]
-    fn enqueue_lone(&mut self, slot: Slot) {
-        if let Some((place, slot)) = self.lone(slot) {
-            self.queues.remove_lone(slot);
-            self.enqueue(place, slot);
-        }
-    }
-
-    #[inline(never)]
-    fn enqueue(&mut self, place: usize, slot: Slot) {
-        let queue = self.queue_of(place, slot);
-        self.waiters[place].queued = match self.queues.push(queue, place) {
+        let waiter = &mut self.waiters[place];
+        let connection = waiter.terms.asker.connection();
+        let connection = connection.expect("only clients have queues");
+        waiter.queued = match self.queues.push(ReadQueue { connection, slot }, place) {
             true => Queued::Behind,
             false => Queued::First,
         };
@@ -335,10 +279,8 @@ impl Replies {
     /// Ends a request that is in no queue. Returns it with the value of its answer.
     #[inline(always)]
     pub(super) fn end(&mut self, place: usize) -> (&Waiter, &[u8]) {
-        match self.waiters[place].queued {
-            Queued::No => {}
-            Queued::Lone(slot) => self.queues.remove_lone(slot),
-            Queued::First | Queued::Behind => self.leave_queue(place),
+        if self.waiters[place].queued != Queued::No {
+            self.leave_queue(place);
         }
         let waiter = &mut self.waiters[place];
         waiter.has_ended = true;

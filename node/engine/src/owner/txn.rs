@@ -41,6 +41,8 @@ pub(super) struct Trace {
     pub(super) has_written: bool,
     /// Whether it is a transaction that a watched key has aborted.
     pub(super) is_aborted: bool,
+    /// Whether it is a program that has found a value for each key that it has read.
+    pub(super) has_only_values: bool,
 }
 
 impl<'a> Txn<'a> {
@@ -151,7 +153,7 @@ impl<'a> Txn<'a> {
         Trace {
             until: self.until(),
             has_written: self.written.is_some(),
-            is_aborted: false,
+            ..Trace::default()
         }
     }
 
@@ -208,7 +210,7 @@ impl<'a> Txn<'a> {
         Ok(Trace {
             until: self.written.flatten().or_else(last_read),
             has_written: self.written.is_some(),
-            is_aborted: false,
+            ..Trace::default()
         })
     }
 

@@ -61,7 +61,7 @@ impl Owner {
         let may_use_lease = !is_write && !trace.is_aborted;
         let needs_round = !trace.has_written
             && self.must_confirm(is_write)
-            && !(may_use_lease && self.use_lease(slot(), now));
+            && !(may_use_lease && self.use_proof(slot(), trace.has_only_values, now));
         // A query is not repeated by itself, so it begins no queue.
         let queue = (!is_write)
             .then(|| self.queue(&terms.asker, slot))

@@ -62,7 +62,11 @@ impl Plan {
             sync: Some(SyncPolicy::Always),
             slots: (0..KEYS).map(|number| key(number).slot()).collect(),
             disk: MemoryDisk::default(),
+            // The engine itself has no atomics, so other users of the net bring the counter of the runtime.
+            #[cfg(not(test))]
             generations: None,
+            #[cfg(test)]
+            generations: Some(super::tests::generations),
             adjust: |_| {},
         }
     }

@@ -1,11 +1,13 @@
 //! The modes in which the engine's tests run, and tests of the net's own faults.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use proto::message::{Answer, Request};
 use proto::peer::NodeName;
 use replication::ReplicaConfig;
-use storage::shard::ShardConfig;
+use storage::shard::{GenerationCounter, ShardConfig};
 
 use super::{Hold, Plan, TestNet, key};
 use crate::cluster::peers::PeerState;
@@ -22,6 +24,11 @@ pub(crate) fn plans(hosts: usize, shards: u8) -> impl Iterator<Item = Plan> {
         println!("{mode}: {hosts} hosts of {shards} shards");
         plan
     })
+}
+
+pub(super) fn generations(first: u64) -> GenerationCounter {
+    let counter = AtomicU64::new(first);
+    Arc::new(move |it| counter.fetch_add(it, Ordering::SeqCst))
 }
 
 /// The founded rings of [`plans`].

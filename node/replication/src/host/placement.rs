@@ -274,11 +274,19 @@ impl Placement {
     /// one was lost a short time ago and may come back, or it is nearer to the slot and has not
     /// claimed it yet.
     pub(crate) fn is_substitute(&self, slot: Slot, host: &NodeName) -> bool {
-        let regulars = self
-            .stretch(slot)
-            .regulars
-            .get_or_init(|| self.find_regulars(slot));
-        regulars.as_ref().is_some_and(|hosts| !hosts.contains(host))
+        self.regulars(slot)
+            .is_some_and(|hosts| !hosts.contains(host))
+    }
+
+    /// The number of hosts that a slot's group probably has, this one included.
+    pub(crate) fn group_len(&self, slot: Slot) -> usize {
+        self.regulars(slot)
+            .map_or_else(|| 1 + self.replicas(slot).len(), <[_]>::len)
+    }
+
+    fn regulars(&self, slot: Slot) -> Option<&[NodeName]> {
+        let regulars = &self.stretch(slot).regulars;
+        regulars.get_or_init(|| self.find_regulars(slot)).as_deref()
     }
 
     /// The regulars of a slot. `None` says that no replica is a substitute: no place is kept, and the ring names this

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use proto::message::ReplyTo;
 use proto::message::copies::Response;
-use proto::message::round::{Confirmed, Generation, Probes, RoundAnswer, RoundProbe};
+use proto::message::round::{Confirmed, Probes, RoundAnswer, RoundProbe};
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
@@ -20,7 +20,7 @@ use proto::time::Now;
 use super::Replica;
 use crate::copies::Copies;
 use crate::output::about_slot;
-use crate::rounds::{Question, Vote};
+use crate::rounds::{Question, Votes};
 use crate::stream::route::{PeerId, QuorumId};
 
 impl Replica {
@@ -37,44 +37,84 @@ impl Replica {
         self.host.rounds.uses_leases
     }
 
-    /// Whether a lease covers a read of a slot, which then needs no round. This may make a round due.
+    /// Whether only votes can cover a read: this shard uses no leases, and other hosts have copies.
+    #[inline]
+    pub fn needs_votes(&self) -> bool {
+        let placement = &self.host.placement;
+        !self.uses_leases() && placement.copies > 1 && placement.has_others()
+    }
+
+    /// Whether a lease or these votes cover a read of a slot, which then needs no round. This may make a round due.
     #[inline(always)]
-    pub fn use_lease(&mut self, slot: Slot, now: Now) -> bool {
-        self.uses_leases() && self.is_serving(slot) && {
+    pub fn covers(&mut self, slot: Slot, votes: &Votes, now: Now) -> bool {
+        self.may_cover(votes) && self.is_serving(slot) && {
             let quorum = self.read_quorum(slot);
-            self.host.rounds.use_lease(quorum, slot, now.mono)
+            self.host.rounds.covers(quorum, slot, votes, now.mono)
         }
     }
 
-    /// Whether [`Replica::use_lease`] would succeed, and change nothing. A visit from another shard needs this, because
-    /// it cannot send the probe that renews a lease.
+    /// Whether [`Replica::covers`] would succeed, and change nothing. A visit from another shard needs this, because it
+    /// cannot send a probe.
     #[inline]
-    pub fn has_fresh_lease(&self, slot: Slot, now: Now) -> bool {
-        let is_fresh = |quorum| self.host.rounds.has_fresh_lease(quorum, slot, now.mono);
-        self.uses_leases() && self.settled_read_quorum(slot).is_some_and(is_fresh)
+    pub fn covers_quietly(&self, slot: Slot, votes: &Votes, now: Now) -> bool {
+        let covers = |it| self.host.rounds.covers_quietly(it, slot, votes, now.mono);
+        self.may_cover(votes) && self.settled_read_quorum(slot).is_some_and(covers)
     }
 
-    /// The vote that a host has sent with its requests, unless that host has never had a copy from this shard.
-    #[must_use]
-    pub fn vote_of(&self, host: &NodeName, generation: Generation) -> Option<Vote> {
-        let peer = self.host.outbox.senders.find(host)?;
-        Some(Vote { peer, generation })
+    /// Whether the votes that cover a read also prove that a key without a record is absent.
+    pub fn covers_absence(&self, slot: Slot, votes: &Votes) -> bool {
+        let covers = |it| self.host.rounds.covers_absence(it, slot, votes);
+        self.settled_read_quorum(slot).is_some_and(covers)
     }
 
-    /// Whether a vote confirms a read that has come with it, which then needs no round. This may make a round due.
-    #[inline]
-    pub fn use_vote(&mut self, slot: Slot, vote: Vote) -> bool {
-        self.is_serving(slot) && {
-            let quorum = self.read_quorum(slot);
-            self.host.rounds.use_vote(quorum, slot, vote)
-        }
+    /// Lets the next round of a slot that this host serves ask the hosts of these votes, which were too old for a read.
+    /// Otherwise their later votes could be too.
+    #[cold]
+    pub fn prefer_voters(&mut self, slot: Slot, votes: &Votes) {
+        let quorum = self.read_quorum(slot);
+        self.host.rounds.ask_for_sets(quorum, votes);
     }
 
-    /// Whether [`Replica::use_vote`] would succeed, and change nothing.
+    /// Call this when expired values have left the store.
+    pub fn handle_expiry(&mut self) {
+        self.host.rounds.handle_expiry();
+    }
+
+    /// Call this when a request of this node's client has ended at another host, although this one serves its slot. The
+    /// votes of the client's later reads may be older than the request's effect.
+    pub fn void_votes(&mut self) {
+        self.host.rounds.void_votes();
+    }
+
+    /// The quorum whose votes probably cover a read of a slot of any shard; `None` if there is none. The voters are
+    /// the shards that have the slot `home`, which has to be the same in each call.
+    #[inline(always)]
+    pub fn batch_quorum(&mut self, slot: Slot, home: Slot) -> Option<QuorumId> {
+        self.host.batch_quorum(slot, home)
+    }
+
+    /// Makes a read wait for the votes of a quorum that [`Replica::batch_quorum`] has just named. Returns the ticket of
+    /// its read batch, which is either `new_ticket` or that of the quorum's last one. It ends in [`Replica::poll_votes`].
     #[inline]
-    pub fn is_voted(&self, slot: Slot, vote: Vote) -> bool {
-        let is_voted = |quorum| self.host.rounds.is_voted(quorum, slot, vote);
-        self.settled_read_quorum(slot).is_some_and(is_voted)
+    pub fn join_batch(&mut self, quorum: QuorumId, new_ticket: u32, now: Now) -> u32 {
+        self.host.rounds.add_batch(quorum, new_ticket, now.mono)
+    }
+
+    /// Ends the waits of all read batches, which get no votes.
+    pub fn end_batches(&mut self) {
+        self.host.rounds.end_batches(None);
+    }
+
+    /// The ticket of the next read batch that waits no longer, and its votes.
+    #[inline]
+    pub fn poll_votes(&mut self) -> Option<(u32, Votes)> {
+        self.host.rounds.voted.pop_front()
+    }
+
+    /// This spares most reads without a proof the look at their slot.
+    #[inline(always)]
+    fn may_cover(&self, votes: &Votes) -> bool {
+        !votes.is_empty() || !self.needs_votes()
     }
 
     #[inline(always)]
@@ -97,15 +137,10 @@ impl Replica {
     /// `may_use_lease`. It ends with the same `ticket` in [`Replica::poll_verdict`].
     #[inline]
     pub fn join_round(&mut self, slot: Slot, ticket: u32, may_use_lease: bool, now: Now) {
-        self.settle_reads();
-        let stream = self.slots.routed(slot, &mut self.host);
-        let quorum = stream.route().read_quorum;
-        stream.reads +=
-            u32::from(
-                self.host
-                    .rounds
-                    .add(quorum, slot, ticket, may_use_lease, now.mono),
-            );
+        let quorum = self.read_quorum(slot);
+        if (self.host.rounds).add(quorum, slot, ticket, may_use_lease, now.mono) {
+            self.slots.routed(slot, &mut self.host).reads += 1;
+        }
     }
 
     /// Call this after [`Replica::join_round`]. If too few hosts count for a majority, their

@@ -7,6 +7,7 @@
 //! A stream's watermark also passes the writes that a replica has refused. So each such write has to be marked as
 //! missed before the next release, or it would count as stored.
 
+use proto::features;
 use proto::key::Key;
 use proto::message::copies::{Authority, Request};
 use proto::message::stream::Ack;
@@ -120,15 +121,18 @@ impl Replica {
         Peers::from_slice(&self.slots.routed(slot, &mut self.host).route().targets)
     }
 
-    /// This shard's path to a host is up. The host takes one stream for each of its `shards`.
-    pub fn handle_link(&mut self, host: &NodeName, shards: u8) {
+    /// This shard's path to a host with these `features` is up. The host takes one stream for each of its shards.
+    pub fn handle_link(&mut self, host: &NodeName, features: u64) {
+        let shards = features::shards(features);
         let outbox = &mut self.host.outbox;
         let peer = outbox.senders.id(host);
         let former = outbox.senders.shards(peer);
         outbox.senders.open(peer, shards, outbox.number);
         // A route names the shard of each target that gets the slot's writes, so a new count voids all routes.
         self.host.reach.route_version.0 += u64::from(outbox.senders.shards(peer) != former);
-        self.host.rounds.handle_new_link(peer);
+        let voter = (features & features::VOTES != 0).then(|| host.digest());
+        self.host.rounds.handle_new_link(peer, voter);
+        self.host.batch_quorums.0.clear();
         self.set_shards(peer, shards);
     }
 

@@ -4,6 +4,7 @@
 //! during a change, and all slots with these voters share it. `is_majority` and `Wait::is_confirmed_by` guard
 //! against stale reads. The choice of voters only affects how long a read waits, and how many probes it costs.
 
+use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -41,7 +42,8 @@ pub(super) struct Wait {
     /// The first round that leaves after the read has arrived.
     pub(super) round: u64,
     pub(super) ticket: u32,
-    pub(super) slot: Slot,
+    /// A read batch has no slot, because it waits only for the votes in the answers.
+    pub(super) slot: Option<Slot>,
     pub(super) may_use_lease: bool,
 }
 
@@ -53,6 +55,8 @@ pub(super) enum Need {
     /// A majority, to renew a lease. A voter that was asked within half a lease, perhaps for another quorum, counts
     /// without a new probe.
     Renewal,
+    /// A majority, for a read batch. A near voter gets one probe at a time, so that the next one serves more reads.
+    Votes,
     Majority,
     /// All that have got no probe since the last read arrived, because an answer has lacked a slot.
     Others,
@@ -68,6 +72,8 @@ struct Candidate {
     costs_probe: bool,
     /// A voter that gets a frame anyway costs no packet.
     costs_packet: bool,
+    /// A voter of many quorums probably serves the next read batches too.
+    quorums: Reverse<usize>,
     delay: Duration,
     id: VoterId,
 }
@@ -123,14 +129,20 @@ impl Quorum {
         for (ids, needed) in &self.majorities {
             let nearest = ids.iter().map(|it| voters[*it].delay(now)).min();
             let near = nearest.unwrap_or_default() * 2 + NEAR_TIME;
-            let is_renewed =
-                |it: &Voter| need == Need::Renewal && now < it.asked.at + LEASE_TIME / 2;
+            let needs_no_probe = |it: &Voter| match need {
+                Need::Renewal => now < it.asked.at + LEASE_TIME / 2,
+                Need::Votes => {
+                    it.asked.round >= last || it.is_awaited() && it.shortest_trip < NEAR_TIME
+                }
+                _ => false,
+            };
             let mut ranked = SmallVec::<[_; 4]>::from_iter(ids.iter().map(|&id| {
                 let (voter, delay) = (&voters[id], voters[id].delay(now));
                 Candidate {
                     is_far: delay > near,
-                    costs_probe: !chosen.contains(&id) && !is_renewed(voter),
+                    costs_probe: !chosen.contains(&id) && !needs_no_probe(voter),
                     costs_packet: !gets_frame(voter.peer),
+                    quorums: Reverse(voter.quorums.0 * usize::from(need == Need::Votes)),
                     delay,
                     id,
                 }
@@ -144,7 +156,7 @@ impl Quorum {
                 let is_due = match need {
                     Need::All => true,
                     Need::Others => voter.asked.round < last,
-                    _ if is_needed && is_renewed(voter) => {
+                    _ if is_needed && needs_no_probe(voter) => {
                         renewed_at = renewed_at.min(voter.asked.at);
                         false
                     }
@@ -173,7 +185,12 @@ impl Wait {
     pub(super) fn is_confirmed_by(&self, voter: &Voter, now: Duration) -> bool {
         let is_recent =
             voter.answered >= self.round || self.may_use_lease && now < voter.leased_until;
-        (is_recent || planted::takes(Shortcut::OldProbeConfirms)) && voter.has(self.slot)
+        (is_recent || planted::takes(Shortcut::OldProbeConfirms)) && !self.is_lacking_in(voter)
+    }
+
+    #[inline]
+    pub(super) fn is_lacking_in(&self, voter: &Voter) -> bool {
+        self.slot.is_some_and(|slot| !voter.has(slot))
     }
 }
 

@@ -1,5 +1,8 @@
 //! The choice of voters, and reads of several slots. The simulator's stories cover stale reads.
 
+use proto::message::round::Generation;
+
+use super::votes::Vote;
 use super::*;
 
 #[test]
@@ -104,11 +107,9 @@ fn a_vote_alone_is_too_little_for_five_copies_and_for_a_group_without_its_host()
     let cases: [&[(&[u32], usize)]; 2] = [&[(&[0, 1, 2], 2)], &[(&[0, 1], 1), (&[0, 2], 1)]];
     for majorities in cases {
         let mut rig = Rig::new(majorities);
-        let id = rig.rounds.voters.find(PeerId(1), 0).unwrap();
-        rig.rounds.voters[id].gives_votes = true;
-        rig.answer(1, &[0]);
-        assert_eq!(rig.rounds.voters[id].generation, Some(Generation(5)));
+        (0..3).for_each(|peer| drop(rig.answer(peer, &[0])));
         assert!(!rig.vote(1, 5, 0) && !rig.rounds.is_wanted());
+        assert!(rig.covers(&votes(&[(1, 5), (2, 5)]), 0));
     }
 }
 
@@ -119,8 +120,55 @@ fn a_new_link_voids_the_votes_of_the_former_process() {
     rig.send();
     rig.answer(0, &[0]);
     assert!(rig.vote(0, 5, 0));
-    rig.rounds.handle_new_link(PeerId(0));
+    rig.rounds.handle_new_link(PeerId(0), Some(0));
     assert!(!rig.vote(0, 5, 0));
+}
+
+#[test]
+fn a_near_voter_gets_one_probe_at_a_time_for_read_batches_and_a_far_one_gets_each() {
+    for (trip, probes) in [(Duration::from_micros(100), 0), (ms(20), 1)] {
+        let mut rig = Rig::new(&[(&[0], 1)]);
+        for ticket in 0..2 {
+            assert_eq!(rig.batch(ticket), ticket);
+            assert_eq!(rig.send(), [(0, None)]);
+            rig.now += trip * (1 - ticket);
+            (ticket == 0).then(|| rig.answer(0, &[]));
+        }
+        assert_eq!(rig.rounds.voted, [(0, votes(&[(0, 5)]))]);
+        assert_eq!(rig.batch(2), 2, "the probe of batch 1 has left");
+        assert_eq!(rig.send().len(), probes);
+        assert_eq!(rig.batch(3), 2 + probes as u32);
+    }
+}
+
+#[test]
+fn a_read_batch_gets_only_later_votes_and_none_when_its_voter_is_lost() {
+    let mut rig = Rig::new(&[(&[0, 1], 1)]);
+    rig.answer(1, &[0]);
+    rig.batch(0);
+    assert_eq!(rig.send(), [(0, None)]);
+    rig.batch(1);
+    assert!(rig.send().is_empty() && rig.rounds.is_idle());
+    rig.answer(0, &[0]);
+    assert_eq!(rig.send(), [(0, None)]);
+    rig.rounds.reset(PeerId(0), 1);
+    assert_eq!(rig.rounds.voted, [(0, votes(&[(0, 5)])), (1, Votes::NONE)]);
+    assert_eq!(rig.rounds.due, None);
+}
+
+#[test]
+fn read_batches_ask_the_voter_that_belongs_to_most_quorums() {
+    let mut rig = Rig::new(&[(&[0, 2], 1)]);
+    let peers = Peers::from_slice(&[PeerId(2), PeerId(1)]);
+    let other = rig.rounds.quorum(Slot::new(0), &[(peers, 1)]);
+    for ticket in [0, 2] {
+        rig.batch(ticket);
+        rig.rounds.add_batch(other, ticket + 1, rig.now);
+        assert_eq!(rig.send(), [(2, None)]);
+        rig.now += Duration::from_micros(100);
+        rig.answer(2, &[]);
+    }
+    assert_eq!(rig.rounds.voted.len(), 4);
 }
 
 /// An owner whose slots all have one quorum. The ticket of a read is the number of its slot.
@@ -134,7 +182,10 @@ impl Rig {
     fn new(majorities: &[(&[u32], usize)]) -> Self {
         let mut rounds = Rounds::default();
         rounds.begin(7);
-        (0..3).for_each(|peer| rounds.reset(PeerId(peer), 1));
+        for peer in 0..3 {
+            rounds.handle_new_link(PeerId(peer), Some(peer.into()));
+            rounds.reset(PeerId(peer), 1);
+        }
         let majorities = majorities
             .iter()
             .map(|(peers, needed)| (peers.iter().copied().map(PeerId).collect(), *needed));
@@ -153,9 +204,16 @@ impl Rig {
     }
 
     fn vote(&mut self, peer: u32, generation: u64, slot: u16) -> bool {
-        let (peer, generation) = (PeerId(peer), Generation(generation));
+        self.covers(&votes(&[(peer, generation)]), slot)
+    }
+
+    fn covers(&mut self, votes: &Votes, slot: u16) -> bool {
         self.rounds
-            .use_vote(self.quorum, Slot::new(slot), Vote { peer, generation })
+            .covers(self.quorum, Slot::new(slot), votes, self.now)
+    }
+
+    fn batch(&mut self, new_ticket: u32) -> u32 {
+        self.rounds.add_batch(self.quorum, new_ticket, self.now)
     }
 
     /// The peers that are asked, each with the slots that its probe names.
@@ -182,9 +240,7 @@ impl Rig {
             epoch: None,
             slots: Some(slots.iter().copied().map(Slot::new).collect()),
             has_promised: false,
-            generation: self.rounds.voters[voter]
-                .gives_votes
-                .then_some(Generation(5)),
+            generation: Some(Generation(5)),
         };
         let mut ended = Vec::new();
         self.rounds
@@ -193,6 +249,14 @@ impl Rig {
             });
         ended
     }
+}
+
+/// The votes of peers, each with its generation.
+fn votes(all: &[(u32, u64)]) -> Votes {
+    Votes::of_round(all.iter().map(|&(peer, generation)| Vote {
+        host: peer.into(),
+        generation: Generation(generation),
+    }))
 }
 
 const fn ms(count: u64) -> Duration {

@@ -7,12 +7,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Index, IndexMut};
 use std::time::Duration;
 
-use proto::message::round::{Generation, RoundAnswer};
+use proto::message::round::RoundAnswer;
 use proto::planted::{self, Shortcut};
 use proto::slot::{Slot, SlotSet};
 
 use super::promises::PROMISE_TIME;
+use super::votes::Vote;
 use crate::stream::route::PeerId;
+use crate::unhashed::Unhashed;
 
 /// The owner uses a promise for so long from its probe.
 pub(super) const LEASE_TIME: Duration = Duration::from_millis(40);
@@ -25,6 +27,8 @@ pub(super) struct Voters {
     pub(super) all: Vec<Voter>,
     ids: BTreeMap<(PeerId, u8), VoterId>,
     shards: BTreeMap<PeerId, u8>,
+    /// The [`Vote::host`] of each peer that gives votes.
+    hosts: BTreeMap<PeerId, u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -40,10 +44,13 @@ pub(super) struct Voter {
     pub(super) epoch: Option<u64>,
     /// The slots for which the peer has confirmed this shard's terms.
     slots: SlotSet,
-    /// The generation of the peer in which `slots` holds. A vote with this generation is as good as a new answer.
-    pub(super) generation: Option<Generation>,
-    /// Whether the peer has sent a vote. Only then is its generation of use.
-    pub(super) gives_votes: bool,
+    /// The generation of the peer in which `slots` holds. It is a vote for the reads that arrived before the probe left,
+    /// and an equal vote for later reads is as good as a new answer.
+    pub(super) vote: Option<Vote>,
+    /// The [`Vote::host`] of the peer, if it gives votes.
+    pub(super) host: Option<u64>,
+    /// The number of quorums that it belongs to.
+    pub(super) quorums: Unhashed<usize>,
     pub(super) leased_until: Duration,
     /// The last probe, and those without an answer.
     pub(super) asked: Probe,
@@ -70,6 +77,7 @@ impl Voters {
             self.all.push(Voter {
                 peer,
                 shard,
+                host: self.hosts.get(&peer).copied(),
                 ..Voter::default()
             });
             VoterId(self.all.len() - 1)
@@ -80,13 +88,30 @@ impl Voters {
         self.ids.get(&(peer, shard)).copied()
     }
 
-    pub(super) fn of_peer(&mut self, peer: PeerId) -> impl Iterator<Item = &mut Voter> {
+    fn of_peer(&mut self, peer: PeerId) -> impl Iterator<Item = &mut Voter> {
         self.all.iter_mut().filter(move |it| it.peer == peer)
     }
 
     /// The number of a peer's shards, or 0 if that is not known.
     pub(super) fn shards(&self, peer: PeerId) -> u8 {
         self.shards.get(&peer).copied().unwrap_or_default()
+    }
+
+    pub(super) fn gives_votes(&self, peer: PeerId) -> bool {
+        self.hosts.contains_key(&peer)
+    }
+
+    /// A new link carries none of the open probes, and may lead to another process while the former one still votes.
+    /// `host` is the [`Vote::host`] of the peer, if it gives votes on this link.
+    pub(super) fn handle_new_link(&mut self, peer: PeerId, host: Option<u64>) {
+        match host {
+            Some(host) => self.hosts.insert(peer, host),
+            None => self.hosts.remove(&peer),
+        };
+        for voter in self.of_peer(peer) {
+            voter.open.clear();
+            (voter.vote, voter.host) = (None, host);
+        }
     }
 
     /// Forgets all probes and answers of a peer, which has so many shards from now on.
@@ -96,6 +121,8 @@ impl Voters {
             *voter = Voter {
                 peer,
                 shard: voter.shard,
+                host: voter.host,
+                quorums: voter.quorums,
                 ..Voter::default()
             };
         }
@@ -152,7 +179,9 @@ impl Voter {
             return false;
         }
         self.answered = self.answered.max(answer.round);
-        (self.epoch, self.generation) = (answer.epoch, answer.generation);
+        self.epoch = answer.epoch;
+        let vote = self.host.zip(answer.generation);
+        self.vote = vote.map(|(host, generation)| Vote { host, generation });
         if let Some(slots) = answer.slots {
             self.slots = slots;
         }
@@ -182,12 +211,6 @@ impl Voter {
             ),
         };
         Some(probe)
-    }
-
-    /// A new link carries none of the open probes, and may lead to another process while the former one still votes.
-    pub(super) fn handle_new_link(&mut self) {
-        self.open.clear();
-        self.generation = None;
     }
 
     /// Ends the lease, and those that the open probes would bring. The next probe frees the peer from its promises, so

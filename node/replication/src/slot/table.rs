@@ -200,7 +200,11 @@ impl Slots {
             leadership.is_in_doubt(),
         );
         // These two checks look for a change, so they precede the update of `serving`.
-        self.has_opened.0 |= is_serving && !self.serving.contains(slot);
+        if is_serving && !self.serving.contains(slot) {
+            self.has_opened.0 = true;
+            // Requests of this node's clients may have ended at other hosts during the claim.
+            host.rounds.void_votes();
+        }
         if !is_serving && self.serving.contains(slot) {
             // The replicas' promises to this host would hold up the claim of the slot's next owner.
             host.rounds.release_leases(now);

@@ -64,9 +64,9 @@ pub(crate) struct WriteQuorum {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub(crate) struct PeerId(pub(crate) u32);
 
-/// A shard's number for the shards of peers that confirm the reads of a route.
+/// A shard's number for the shards of peers that confirm the reads of a route, or vote for a read batch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(crate) struct QuorumId(pub(crate) usize);
+pub struct QuorumId(pub(crate) usize);
 
 pub(crate) type Peers = SmallVec<[PeerId; 4]>;
 

@@ -467,7 +467,7 @@ fn counters() -> [Row; 71] {
             c.shard.dropped_writes
         }),
         ("store_leased_reads", "Reads that a lease has covered, so that they asked no other host", None, |c| c.counters.leased_reads),
-        ("store_voted_reads", "Reads that the vote of their gateway has confirmed, so that they needed no round", None, |c| c.counters.voted_reads),
+        ("store_voted_reads", "Reads that votes have confirmed. Those that waited for the votes count as confirmed reads too", None, |c| c.counters.voted_reads),
         ("store_confirmed_reads", "Reads, and writes without effect, that waited for a round of a majority", None, |c| c.counters.confirmed_reads),
         ("store_waited_reads", "Reads that waited for a write of their key", None, |c| {
             c.counters.waited_reads

@@ -9,10 +9,12 @@ use std::thread;
 
 use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
+use harness::dht;
 use harness::partitions::Partitions;
 use harness::resp::{Client, Reply};
 use harness::ring::Ring;
 use proto::key::Key;
+use proto::message::{Answer, Message, Request};
 use rustix::process::Signal;
 
 #[test]
@@ -27,6 +29,7 @@ fn reads_and_writes_keep_their_order() {
     let hosts = Hosts::start();
     a_long_pipeline_of_confirmed_reads_keeps_its_order_without_errors(&hosts);
     reads_through_another_host_need_no_round(&hosts);
+    reads_at_the_owner_are_confirmed_first_through_each_interface(&hosts);
     a_write_whose_answer_is_lost_does_not_undo_the_next_one(&hosts);
 }
 
@@ -218,11 +221,49 @@ fn reads_through_another_host_need_no_round(hosts: &Hosts) {
         client.ask(&[&["MGET", &key, &absent]]).unwrap(),
         Reply::List(vec![text("held"), Reply::Nil])
     );
-    assert_eq!(
-        counts(),
-        [voted, confirmed + 1, 0],
-        "a vote proves no absence"
-    );
+    assert_eq!(counts(), [voted + 1, confirmed, 0]);
+}
+
+/// A read that counts as voted and as confirmed has waited in a read batch.
+fn reads_at_the_owner_are_confirmed_first_through_each_interface(hosts: &Hosts) {
+    let ([key], node) = (hosts.keys(), &hosts.ring.nodes[A]);
+    hosts.answer(A, &["SET", &key, "held"]);
+    let counts = || {
+        let page = node.page("/metrics");
+        ["voted", "confirmed"].map(|it| {
+            page.metric(&format!("chordite_store_{it}_reads_total"))
+                .unwrap() as u64
+        })
+    };
+    let path = key.replace('{', "%7B").replace('}', "%7D");
+    let reads: [(&str, &dyn Fn()); 5] = [
+        ("GET", &|| {
+            assert_eq!(hosts.answer(A, &["GET", &key]), text("held"))
+        }),
+        ("a query", &|| {
+            assert_eq!(hosts.answer(A, &["STRLEN", &key]), Reply::Integer(4))
+        }),
+        ("HTTP", &|| {
+            assert_eq!(node.page(&format!("/kv/{path}")).body, "held")
+        }),
+        ("the DHT API", &|| {
+            let found = hosts.ring.client(A).read(&dht::key(&key));
+            assert_eq!(found.as_deref(), Some(&b"held"[..]));
+        }),
+        ("the native API", &|| {
+            let get = Message::Request(Request::get(Key::from_name(&key)));
+            let is_held = |it: &Message<'_>| matches!(it, Message::Answer(Answer::Value(it)) if it.value == b"held");
+            assert!(hosts.ring.native(A).ask(&get, is_held));
+        }),
+    ];
+    for (what, read) in reads {
+        // The first read of a shard fetches the set of the voter.
+        deadline::until(what, PATIENCE, || {
+            let before = counts();
+            read();
+            (counts() == before.map(|it| it + 1)).then_some(())
+        });
+    }
 }
 
 fn reads_use_leases_and_requests_that_decide_about_locks_never_do(hosts: &Hosts) {

@@ -248,6 +248,7 @@ impl Cast {
             broken: vec![false; self.plan.hosts],
             partners: vec![false; self.plan.hosts],
             linked: vec![false; self.plan.hosts],
+            batched: Vec::new(),
             machine: Replica::new(config, &self.params, name, vec![self.slot]),
             log: Log::default(),
             clock: Duration::ZERO,
@@ -692,6 +693,7 @@ impl Cast {
             }
         }
         history::watch(self, world, number);
+        rounds::serve_batches(self, world, number);
     }
 
     fn put_out(&self, world: &mut World, number: Number, output: Output, now: Now) {

@@ -1,6 +1,7 @@
 //! The events that only a ring with ranks has: transactions, streams, and the finer
 //! faults of a log.
 
+use proto::features;
 use proto::time::Now;
 use proto::version::{VersionClock, WriteId};
 use replication::Copies as _;
@@ -120,7 +121,7 @@ pub(super) fn open_streams(cast: &Cast, world: &mut World, number: Number) {
         {
             let host = &mut *world.hosts[number];
             host.linked[other] = true;
-            host.machine.handle_link(peer.name(), 1);
+            host.machine.handle_link(peer.name(), features::of_node(1));
         }
     }
 }

@@ -19,7 +19,7 @@ use super::rounds;
 use super::story::{Outcome, Story};
 use super::world::{Content, Number, Packet};
 
-pub const STORIES: [(Shortcut, fn() -> Outcome); 20] = [
+pub const STORIES: [(Shortcut, fn() -> Outcome); 22] = [
     (Shortcut::AnyAnswerConfirms, || a_replaced_owner_asks(2)),
     (Shortcut::OwnClaimKeepsEpoch, || a_replaced_owner_asks(1)),
     (Shortcut::OldProbeConfirms, || {
@@ -67,7 +67,50 @@ pub const STORIES: [(Shortcut, fn() -> Outcome); 20] = [
     (Shortcut::GenerationSurvivesRestart, || {
         a_gateway_has_helped_the_next_owner(&[Crash(2), Start(2)])
     }),
+    (
+        Shortcut::VoteMeetsOtherShard,
+        another_shard_has_a_later_generation,
+    ),
+    (
+        Shortcut::VoteServesSecondAttempt,
+        an_earlier_request_ends_at_the_next_owner,
+    ),
 ];
+
+/// The clients of host 0 are on another shard than the slot. So its read batch fetches the generation of another shard
+/// of host 2, whose set has never had the slot.
+fn another_shard_has_a_later_generation() -> Outcome {
+    let mut story = voted_by(2)?;
+    replace_owner(&mut story)?;
+    reconnect(&mut story, 2)?;
+    rounds::batch(&story.cast, &mut story.world, 0);
+    await_probe(&mut story, 2)?;
+    exchange(&mut story, 2)?;
+    assert!(!story.serves(0), "host 0 has fetched the later term");
+    Ok(())
+}
+
+/// A client of host 0 sends a write and a read. The read gets its vote, and then the write ends at host 1.
+fn an_earlier_request_ends_at_the_next_owner() -> Outcome {
+    let mut story = voted_by(2)?;
+    let early = rounds::vote(&story.world, 2);
+    replace_owner(&mut story)?;
+    reconnect(&mut story, 2)?;
+    story.world.hosts[0].machine.void_votes();
+    forward(&mut story, early)?;
+    exchange(&mut story, 2)?;
+    assert!(!story.serves(0), "host 0 has fetched the later term");
+    Ok(())
+}
+
+/// A ring in which host 0 has the present set of a peer.
+fn voted_by(peer: Number) -> Result<Story, String> {
+    let mut story = Story::reading(Confirmed, &[]);
+    // The first answer only tells the number of shards.
+    read_through(&mut story, peer)?;
+    read_through(&mut story, peer)?;
+    Ok(story)
+}
 
 /// Host 2 takes the steps of `restart` once before host 0 gets its set, and once after it has helped host 1.
 fn a_gateway_has_helped_the_next_owner(restart: &[Step]) -> Outcome {

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use proto::message::RequestId;
 use proto::message::round::{Generation, RoundAnswer, RoundProbe};
+use proto::slot::Slot;
 use proto::time::Now;
-use replication::{Copies as _, Question, Replica};
+use replication::{Copies as _, Question, Replica, Votes};
 
 use super::cast::Cast;
 use super::plan::Step;
@@ -22,6 +23,8 @@ pub(super) enum Move {
     Pass,
     /// A read arrives at the first host, which sends it to the second one with its vote.
     Forward(Number, Number),
+    /// A read arrives at its owner, and waits for the votes that a shard there asks for.
+    Batch(Number),
 }
 
 /// A read on its way from its gateway to the owner.
@@ -46,7 +49,8 @@ impl Cast {
         });
         let forwards = owners.flat_map(|owner| {
             let gateways = (0..world.hosts.len()).filter(move |it| world.reaches(*it, owner));
-            gateways.map(move |it| Move::Forward(it, owner))
+            let forwards = gateways.map(move |it| Move::Forward(it, owner));
+            forwards.chain([Move::Batch(owner)])
         });
         (steps.iter().copied().map(Move::Step))
             .chain(forwards)
@@ -64,22 +68,48 @@ impl Cast {
                 world.left.reads -= 1;
                 forward(world, (gateway, owner), vote(world, gateway));
             }
+            Move::Batch(owner) => {
+                world.left.reads -= 1;
+                batch(self, world, owner);
+            }
         }
+    }
+
+    /// A slot of the shard to which the clients of a host are connected. For every second host, that is the shard of
+    /// the plan's slot.
+    fn home(&self, number: Number) -> Slot {
+        Slot::new(self.slot.number() ^ u16::from(number.is_multiple_of(2)))
     }
 }
 
 /// A read arrives at a serving host.
 pub(super) fn read(cast: &Cast, world: &mut World, number: Number) {
-    let seen = world.history.seen();
-    let (ticket, mut is_leased) = (world.history.note_read(number, seen), false);
-    cast.on(world, number, |machine, _, now| {
-        is_leased = machine.use_lease(cast.slot, now);
-        if !is_leased {
-            machine.join_round(cast.slot, ticket, cast.has_leases(), now);
+    serve(cast, world, number, world.history.seen(), &Votes::NONE);
+}
+
+/// A read arrives at a serving host, and waits in a read batch if enough replicas give votes.
+pub(super) fn batch(cast: &Cast, world: &mut World, number: Number) {
+    let (seen, host) = (world.history.seen(), &mut *world.hosts[number]);
+    let Some(quorum) = host.machine.batch_quorum(cast.slot, cast.home(number)) else {
+        return read(cast, world, number);
+    };
+    let next = host.batched.iter().map(|it| it.0 + 1).max().unwrap_or(0);
+    let now = Now {
+        mono: host.clock,
+        wall_ms: 0,
+    };
+    let ticket = host.machine.join_batch(quorum, next, now);
+    host.batched.push((ticket, seen));
+    cast.on(world, number, |_, _, _| {});
+}
+
+/// Carries out the read batches that have their votes.
+pub(super) fn serve_batches(cast: &Cast, world: &mut World, number: Number) {
+    while let Some((ticket, votes)) = world.hosts[number].machine.poll_votes() {
+        let batched = &mut world.hosts[number].batched;
+        for (_, seen) in Vec::from_iter(batched.extract_if(.., |it| it.0 == ticket)) {
+            serve_if_owner(cast, world, number, seen, &votes);
         }
-    });
-    if is_leased {
-        world.history.confirm(ticket);
     }
 }
 
@@ -103,20 +133,28 @@ pub(super) fn take_forwarded(
     (gateway, owner): (Number, Number),
     read: Forwarded,
 ) {
-    let host = &world.hosts[owner];
+    let votes = Votes::of_gateway(cast.peers[gateway].name(), Some(read.vote));
+    serve_if_owner(cast, world, owner, read.seen, &votes);
+}
+
+fn serve_if_owner(cast: &Cast, world: &mut World, number: Number, seen: usize, votes: &Votes) {
+    let host = &world.hosts[number];
     let term = host.log.hard_state(cast.slot).term;
-    if !host.machine.is_serving(cast.slot) || !world.history.reigns(owner, term) {
-        return;
+    if host.machine.is_serving(cast.slot) && world.history.reigns(number, term) {
+        serve(cast, world, number, seen, votes);
     }
-    let (ticket, mut is_voted) = (world.history.note_read(owner, read.seen), false);
-    cast.on(world, owner, |machine, _, now| {
-        let vote = machine.vote_of(cast.peers[gateway].name(), read.vote);
-        is_voted = vote.is_some_and(|it| machine.use_vote(cast.slot, it));
-        if !is_voted {
-            machine.join_round(cast.slot, ticket, false, now);
+}
+
+/// Carries out a read that has arrived in the ring when clients had `seen` this state.
+fn serve(cast: &Cast, world: &mut World, number: Number, seen: usize, votes: &Votes) {
+    let (ticket, mut is_covered) = (world.history.note_read(number, seen), false);
+    cast.on(world, number, |machine, _, now| {
+        is_covered = machine.covers(cast.slot, votes, now);
+        if !is_covered {
+            machine.join_round(cast.slot, ticket, cast.has_leases(), now);
         }
     });
-    if is_voted {
+    if is_covered {
         world.history.confirm(ticket);
     }
 }

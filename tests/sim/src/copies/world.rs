@@ -65,6 +65,9 @@ pub struct Host {
     pub(super) partners: Vec<bool>,
     /// The hosts to which it has streams.
     pub(super) linked: Vec<bool>,
+    /// The reads that wait for votes: the ticket of each one's read batch, and the latest state that a client had seen
+    /// when it arrived.
+    pub(super) batched: Vec<(u32, usize)>,
     pub machine: Replica,
     pub log: Log,
     /// Its monotonic clock, which only timers advance, unless the plan has leases.

@@ -6,10 +6,12 @@ use proto::message::health::ClockState;
 use proto::message::stream::Ack;
 use proto::message::{Answer, Failed, FailureCode, Message, ReplyTo, Request, Role};
 use proto::peer::NodeName;
+use replication::Votes;
 use storage::store::Probe;
 
 use super::{BrokenRule, Sender};
 use crate::core::Core;
+use crate::core::admission::FromPeer;
 use crate::core::mail::{Mail, RequestBatch};
 use crate::ids;
 use crate::owner::admission::Source;
@@ -130,7 +132,6 @@ impl Core {
             Message::Copies(request) => {
                 self.admit_copy_request(sender, *request, header.body_len as usize);
             }
-            Message::RoundProbe(_) => unreachable!("`take_inbound` answers it"),
             Message::Probes(probes) => {
                 let confirmed = self.owner.handle_probes(reply, &probes);
                 self.outbox.reply(reply, &Message::Confirmed(confirmed));
@@ -166,7 +167,7 @@ impl Core {
                     ring.refuse(reply, &message);
                 }
             }
-            // The ring also refuses answers: they belong on the links that this node has dialled.
+            // The ring also refuses answers: they belong on the links that this node has dialled. No probe gets here.
             Message::GetNeighbours(_)
             | Message::Notify(_)
             | Message::Join(_)
@@ -182,6 +183,7 @@ impl Core {
             | Message::Done
             | Message::Answer(_)
             | Message::CopiesResponse(_)
+            | Message::RoundProbe(_)
             | Message::RoundAnswer(_)
             | Message::Confirmed(_)
             | Message::Summary(_)
@@ -230,11 +232,19 @@ impl Core {
             return Some(());
         }
         let terms = self.terms(Asker::Gateway(reply));
-        let request_batch = [Mail::RequestBatch(RequestBatch { terms, start, len })];
-        self.owner.without_effects().room.of_batch = batch::room_of(header);
-        let vote = self.owner.vote_of(sender.name, vote);
-        let served = self.serve_request_batches(Some(sender.name), vote, &request_batch, &mut rest);
-        self.owner.without_effects().room.type_suffices = None;
+        let votes = Votes::of_gateway(sender.name, vote.filter(|_| self.confirms_reads()));
+        let request_batch = RequestBatch {
+            terms,
+            start,
+            len,
+            votes,
+        };
+        let peer = FromPeer {
+            name: sender.name,
+            room: batch::room_of(header),
+            is_new: true,
+        };
+        let served = self.serve_peer(peer, &request_batch, &mut rest);
         served.filter(|()| rest.is_empty())
     }
 

@@ -84,9 +84,10 @@ fn a_visit_needs_no_mail_and_leaves_the_time_of_the_owner() {
 }
 
 #[test]
-fn a_confirmed_read_is_mailed() {
+fn a_confirmed_read_visits_with_its_votes() {
     let (mut net, keys) = ring(Reads::Confirmed);
-    assert_eq!(visits(&mut net, VISITOR, &keys), 0);
+    net.hold(Hold::Mail(0));
+    assert_eq!(visits(&mut net, VISITOR, &keys), 2);
 }
 
 #[test]

@@ -172,10 +172,7 @@ fn a_local_read_says_where_the_key_lies() {
             prepared,
             slot: None,
         };
-        format!(
-            "{:?}",
-            rig.owner.read_local(&located, &key, None, None, now)
-        )
+        format!("{:?}", rig.owner.read_local(&located, &key, None, now))
     };
     let elsewhere = format!("{:?}", LocalRead::Elsewhere(own.slot()));
     assert_eq!(read(&mut rig, own), elsewhere, "the node is no member");

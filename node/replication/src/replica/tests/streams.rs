@@ -3,6 +3,7 @@
 use std::iter;
 
 use proto::codec;
+use proto::features;
 use proto::frame::Frame;
 use proto::message::stream::{Ack, Span};
 
@@ -29,7 +30,8 @@ fn owner(shards: u8) -> TestHost {
         );
     }
     if shards > 0 {
-        host.replica.handle_link(&host.others[0], shards);
+        host.replica
+            .handle_link(&host.others[0], features::of_node(shards));
     }
     host
 }
@@ -290,7 +292,7 @@ fn a_replica_counts_only_for_writes_that_were_sent_to_it_on_this_link() {
         .write(slot, &record(20), Lsn(2), &owner.records, now);
     owner.outputs();
     assert_eq!(owner.stored(), [(1, 1)]);
-    owner.replica.handle_link(&node, 1);
+    owner.replica.handle_link(&node, features::of_node(1));
     assert_eq!(owner.ack(span_of(&old)), []);
     owner.records.apply(&record(20), None, now).expect("room");
     owner.write(21);
@@ -514,7 +516,8 @@ fn owner_of_two(shards: u8) -> (TestHost, Slot) {
         host.replica
             .handle_response(&to, slot, exchange, reply, &mut host.records, host.now);
     }
-    host.replica.handle_link(&host.others[0], shards);
+    host.replica
+        .handle_link(&host.others[0], features::of_node(shards));
     assert!(host.replica.is_serving(second));
     (host, second)
 }
