@@ -111,7 +111,7 @@ fn the_history_of_a_ring_of_init_under_faults_is_linearizable() {
         &binaries::loadgen(),
         3,
         &[(1, "pause"), (4, "kill")],
-        "--seed 1",
+        "--set shards=2 --seed 1",
     );
     assert!(tally.faults.is_empty(), "{tally}");
 }
@@ -119,7 +119,7 @@ fn the_history_of_a_ring_of_init_under_faults_is_linearizable() {
 #[test]
 fn connections_keep_their_order_while_a_clock_is_behind_and_links_are_late() {
     let mut tally = Tally::default();
-    tally.add_lags("leased", &[500]);
+    tally.add_lags("confirmed", &[500]);
     assert!(tally.faults.is_empty(), "{tally}");
 }
 
@@ -158,12 +158,16 @@ fn check_two_thousand_histories(reads: &str, other_reads: &str) {
         (31, "pause"),
         (35, "stop"),
     ];
-    for (seed, nodes) in (1..=20).zip([3, 5].into_iter().cycle()) {
-        let pace =
-            format!("--set reads={reads} --seed {seed} --history-rate 1000 --history-calls 80");
+    // The hosts, their shards, and the copies.
+    let rings = [(3, 2, 3), (5, 1, 5), (3, 8, 3), (5, 2, 3)];
+    for (seed, (nodes, shards, copies)) in (1..=20).zip(rings.into_iter().cycle()) {
+        let pace = format!(
+            "--set reads={reads} --set shards={shards} --set replication={copies} --seed {seed} \
+             --history-rate 1000 --history-calls 80"
+        );
         tally.add_run(&loadgen, nodes, &events, &pace);
         println!("after run {seed}, with {nodes} hosts: {}", tally.figures());
-        if nodes == 5 && tally.histories >= 2_000 {
+        if seed >= rings.len() && tally.histories >= 2_000 {
             break;
         }
     }
@@ -249,7 +253,7 @@ impl Tally {
         let length_s = events.last().map_or(0, |(at_s, _)| *at_s) + 3;
         fs::write(&script, lines).unwrap();
         let churn = format!(
-            "churn --dev {nodes} --set shards=2 --set {} --keys 100 --rate 20 --puts 0 --lookups 0 --warmup 0s \
+            "churn --dev {nodes} --set {} --keys 100 --rate 20 --puts 0 --lookups 0 --warmup 0s \
              --duration {length_s}s --script {} --return 1500ms --partition host,link,direction \
              --partition-pause 2s {more} --history",
             deployed::lines(nodes).join(" --set "),
@@ -303,7 +307,7 @@ impl Tally {
     }
 
     /// Sets the clock of one host after the other behind, by so many milliseconds. A link to that host,
-    /// and then one from it, delivers its writes only after they have timed out.
+    /// and then one from it, delivers its writes only after they have timed out. The hosts differ in their shards.
     fn add_lags(&mut self, reads: &str, lags_ms: &[u16]) {
         if skip::find("faketime").is_none() {
             return;
@@ -313,7 +317,12 @@ impl Tally {
             .set(&[&partitions.setting(), &format!("reads={reads}")])
             .busy()
             .plan();
-        (0..3).for_each(|host| hosts.set_clock(host, "+0"));
+        for (host, shards) in [1, 2, 3].into_iter().enumerate() {
+            hosts.set_clock(host, "+0");
+            let settings = &mut hosts.plans[host].settings;
+            settings.retain(|line| !line.starts_with("shards"));
+            settings.push(format!("shards = {shards}"));
+        }
         hosts.start(0..3);
         hosts.wait_in_sync();
         self.add_recording(&nodes(&hosts), Promise::Ordered, || {

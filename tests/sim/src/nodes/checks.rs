@@ -30,7 +30,7 @@ impl Run {
     pub(super) fn look(&mut self) -> Result<(), String> {
         self.clients.check_deadlines(&self.world)?;
         for node in 0..self.nodes.len() {
-            for shard in 0..self.swarm.setup.shards {
+            for shard in 0..self.swarm.setup.shards_of(node) {
                 self.look_at(node, shard)?;
             }
             self.look_at_memory(node)?;
@@ -82,7 +82,7 @@ impl Run {
     fn look_at_memory(&self, node: usize) -> Result<(), String> {
         let setup = &self.swarm.setup;
         let bytes = self.world.memory_used(node);
-        match bytes > (setup.memory_max + RECOVERY_BYTES) * u64::from(setup.shards) {
+        match bytes > (setup.memory_max + RECOVERY_BYTES) * u64::from(setup.shards_of(node)) {
             true => Err(format!("node {node} holds {bytes} bytes")),
             false => Ok(()),
         }
@@ -204,7 +204,7 @@ impl Run {
             let own = setup
                 .slots
                 .iter()
-                .filter(|slot| slot.shard(setup.shards) == number);
+                .filter(|slot| slot.shard(setup.shards_of(node)) == number);
             let slots: Vec<_> = own.filter(|slot| core.is_in_doubt(**slot)).collect();
             let is_in_sync = copies.unserved + copies.misplaced + copies.incomplete() == 0;
             let level = core.name_level();
@@ -212,8 +212,8 @@ impl Run {
                 format!("    shard {node}.{number} ({level:?}): {copies:?}, {doubt:?} {slots:?}\n")
             })
         };
-        let shards =
-            (0..setup.nodes).flat_map(|node| (0..setup.shards).map(move |shard| (node, shard)));
+        let shards = (0..setup.nodes)
+            .flat_map(|node| (0..setup.shards_of(node)).map(move |shard| (node, shard)));
         shards.filter_map(line).collect()
     }
 
@@ -232,14 +232,14 @@ impl Run {
     }
 
     fn refuses(&self, node: usize, is_meant: impl Fn(&AppendError) -> bool) -> bool {
-        let shards = 0..self.swarm.setup.shards;
+        let shards = 0..self.swarm.setup.shards_of(node);
         let mut shards = shards.filter_map(|shard| self.world.core(node, shard));
         shards.any(|shard| refusal_of(shard).is_some_and(|refusal| is_meant(&refusal)))
     }
 
     /// Whether a log of this node refused writes when the last process ended.
     pub(super) fn has_refused(&self, node: usize) -> bool {
-        let shards = 0..self.swarm.setup.shards;
+        let shards = 0..self.swarm.setup.shards_of(node);
         let mut shards = shards.filter_map(|shard| self.world.last_core(node, shard));
         shards.any(|shard| refusal_of(shard).is_some())
     }

@@ -229,7 +229,7 @@ impl Clients {
         what: What,
         sent: Sight,
     ) -> Option<Ticket> {
-        let shard = self.dice.index(usize::from(world.setup().shards));
+        let shard = self.dice.index(usize::from(world.setup().shards_of(node)));
         let shard = u8::try_from(shard).expect("few shards");
         let (slot, is_own) = match &request {
             Asked::Key(request) => (Some(request.key.slot()), owns(world, node, request)),

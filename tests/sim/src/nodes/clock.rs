@@ -41,6 +41,14 @@ impl HostClock {
         self.skew_ms * NANOS_PER_MS.cast_signed() + since_us * self.drift_ppm / 1_000
     }
 
+    /// The clock has stood still for the `pause` nanoseconds before `at`.
+    pub(super) const fn stand_still(&mut self, at: u64, pause: u64) {
+        // A clock that loses its fraction of a millisecond would step back.
+        let ahead_ns = self.ahead_ns(at) - pause.cast_signed();
+        let ahead_ms = ahead_ns.div_euclid(NANOS_PER_MS.cast_signed()) + 1;
+        self.set(at, ahead_ms, self.drift_ppm);
+    }
+
     /// Sets the clock at the simulated time `at`.
     pub(super) const fn set(&mut self, at: u64, skew_ms: i64, drift_ppm: i64) {
         *self = Self {

@@ -68,6 +68,7 @@ impl Run {
                 self.world.leave(node);
             }
             Act::Pause => self.pause(node),
+            Act::Freeze => self.freeze(node),
             Act::Stall => self.stall(node),
             Act::Partition => self.partition(),
             Act::BreakLinks => {
@@ -141,7 +142,7 @@ impl Run {
         if self.is_poisoned(node) || self.is_full(node) {
             return false;
         }
-        (0..self.swarm.setup.shards).all(|shard| {
+        (0..self.swarm.setup.shards_of(node)).all(|shard| {
             let core = self.world.core(node, shard);
             core.is_some_and(|core| core.is_recovered() && core.is_log_at_rest())
         })
@@ -185,7 +186,7 @@ impl Run {
             return;
         }
         self.cut_power(node);
-        for shard in 0..self.swarm.setup.shards {
+        for shard in 0..self.swarm.setup.shards_of(node) {
             if self.world.flip_bit(node, shard).is_some() {
                 self.nodes[node].is_damaged = true;
             }
@@ -239,7 +240,7 @@ impl Run {
         if self.world.is_paused(node) {
             return;
         }
-        let shards = self.swarm.setup.shards;
+        let shards = self.swarm.setup.shards_of(node);
         let shard =
             (shards > 1 && self.dice.one_in(2)).then(|| self.dice.below(shards.into()) as u8);
         let time = if shard.is_some_and(|shard| self.world.stop_thread(node, shard)) {
@@ -251,6 +252,13 @@ impl Run {
             return;
         };
         self.clients.excuse(node, time, self.world.now());
+    }
+
+    fn freeze(&mut self, node: usize) {
+        if self.world.freeze(node) {
+            let time = Duration::from_millis(self.plan_undo(3_000, Undo::Resume(node)));
+            self.clients.excuse(node, time, self.world.now());
+        }
     }
 
     fn stall(&mut self, node: usize) {
@@ -331,7 +339,12 @@ impl Run {
         };
         let before_ms = self.world.clocks(node).wall_ms;
         self.world.set_clock(node, ahead_ms, drift_ppm);
-        self.promises.note_clock(ahead_ms);
+        self.note_jump(node, before_ms);
+    }
+
+    /// Tells the judges that the wall clock of a host has just left this reading.
+    fn note_jump(&mut self, node: usize, before_ms: u64) {
+        self.promises.note_clock(self.world.ahead_ms(node));
         let after_ms = self.world.clocks(node).wall_ms;
         self.history
             .jump(node, self.world.now(), before_ms, after_ms);
@@ -379,7 +392,11 @@ impl Run {
     pub(super) fn undo(&mut self, undo: Undo) {
         match undo {
             Undo::Resume(node) => {
+                let before_ms = self.world.clocks(node).wall_ms;
                 self.world.resume(node);
+                if self.world.clocks(node).wall_ms != before_ms {
+                    self.note_jump(node, before_ms);
+                }
                 self.world.resume_threads(node);
             }
             Undo::Stall(node) => {

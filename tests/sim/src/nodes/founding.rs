@@ -96,8 +96,8 @@ impl Run {
 /// Checks a write that has just been acknowledged. The position of a copy also shows
 /// a record that a later write has replaced meanwhile.
 pub(super) fn check_two_disks(world: &World, slot: Slot, version: Version) -> Result<(), String> {
-    let shard = slot.shard(world.setup().shards);
     let has_it = |node: &usize| {
+        let shard = slot.shard(world.setup().shards_of(*node));
         let shards = [world.core(*node, shard), world.last_core(*node, shard)];
         let mut shards = shards.into_iter().flatten();
         shards.any(|it| it.shard().position(slot) >= version.stamp)

@@ -121,6 +121,9 @@ pub(super) struct Process {
     pub(super) is_paused: bool,
     /// The beginning of the last pause.
     pub(super) paused_at: u64,
+    /// Whether its clocks stand still during this pause, and for how long they have in earlier ones.
+    pub(super) is_frozen: bool,
+    pub(super) frozen_for: u64,
 }
 
 /// The stages in the life of a process, in their order.
@@ -281,7 +284,10 @@ impl Host {
 
     /// The readings of its clocks after `at` nanoseconds of simulated time.
     pub(super) fn now(&self, at: u64) -> Now {
-        let since = self.process.as_ref().map_or(0, |process| process.since);
+        let since = self
+            .process
+            .as_ref()
+            .map_or(0, |it| it.since + it.frozen_for);
         Now {
             mono: Duration::from_nanos(self.rate.reading(at - since)),
             wall_ms: self.clock.wall_ms(at),

@@ -135,7 +135,7 @@ impl World {
 
     /// The memory of the records on those shards of a node that have read their logs.
     pub(super) fn memory_used(&self, node: usize) -> u64 {
-        let shards = (0..self.setup.shards).filter_map(|shard| self.core(node, shard));
+        let shards = (0..self.setup.shards_of(node)).filter_map(|shard| self.core(node, shard));
         let shards = shards.map(Core::shard).filter(|it| it.is_serving());
         shards.map(|it| it.memory().bytes_used).sum()
     }
@@ -160,7 +160,7 @@ impl World {
             return;
         }
         let boot = host.process.as_ref().map_or(0, |process| process.boot);
-        for shard in 0..self.setup.shards {
+        for shard in 0..self.setup.shards_of(node) {
             for number in self.hosts[node].drives[usize::from(shard)].take_stuck() {
                 let at = self.now + self.dice.below(nanos(mood.latency_max) + 1);
                 let to = Place::new(node, shard, boot);

@@ -42,7 +42,7 @@ impl World {
         }
         let names = bootstrap.iter().map(|&node| self.names[node].clone());
         let names: Vec<_> = names.collect();
-        let shards = self.setup.shards;
+        let shards = self.setup.shards_of(node);
         let is_open = self.variant == Variant::Open;
         let mut dice = Dice::new(
             self.setup.seed ^ (node as u64) << 32 ^ u64::from(self.hosts[node].boots) << 48,
@@ -134,6 +134,8 @@ impl World {
             is_for_good: false,
             is_paused: false,
             paused_at: 0,
+            is_frozen: false,
+            frozen_for: 0,
         });
         let now = host.now(self.now);
         self.note(node, None, || {
@@ -228,7 +230,7 @@ impl World {
     pub(super) fn unmount(&mut self, node: usize) -> Folder {
         self.tally.count(FaultKind::Wipe);
         self.note(node, None, || "loses its disks");
-        let drives = (0..self.setup.shards).map(|_| Drive::new(self.dice.roll()));
+        let drives = (0..self.setup.shards_of(node)).map(|_| Drive::new(self.dice.roll()));
         let mut folder = Folder::empty(drives.collect());
         self.hosts[node].swap_folder(&mut folder);
         folder
@@ -258,7 +260,7 @@ impl World {
         let boot = process.boot;
         self.tally.count(FaultKind::Leave);
         self.note(node, None, || "is asked to leave");
-        for shard in 0..self.setup.shards {
+        for shard in 0..self.setup.shards_of(node) {
             self.deliver(Place::new(node, shard, boot), Input::RefuseClients);
         }
         self.look_again(Place::new(node, 0, boot));
@@ -288,7 +290,18 @@ impl World {
         true
     }
 
-    /// Resumes a paused process (SIGCONT).
+    /// Pauses a process together with the clocks of its host, as the snapshot of a virtual machine does. Its shards cannot
+    /// notice that. Returns `false` when no process runs or it is paused already.
+    pub(crate) fn freeze(&mut self, node: usize) -> bool {
+        let is_frozen = self.pause(node);
+        if let Some(process) = self.hosts[node].process.as_mut().filter(|_| is_frozen) {
+            process.is_frozen = true;
+            self.tally.count(FaultKind::Freeze);
+        }
+        is_frozen
+    }
+
+    /// Resumes a paused process (SIGCONT). The clocks of a frozen one go on where they have stopped.
     pub fn resume(&mut self, node: usize) {
         let Some(process) = &mut self.hosts[node].process else {
             return;
@@ -296,12 +309,15 @@ impl World {
         if !mem::replace(&mut process.is_paused, false) {
             return;
         }
-        let boot = process.boot;
-        for seat in &mut process.seats {
-            seat.slept += self.now - process.paused_at;
+        let (boot, pause) = (process.boot, self.now - process.paused_at);
+        if mem::take(&mut process.is_frozen) {
+            process.frozen_for += pause;
+            self.hosts[node].clock.stand_still(self.now, pause);
+        } else {
+            process.seats.iter_mut().for_each(|it| it.slept += pause);
         }
         self.note(node, None, || "resumes");
-        for shard in 0..self.setup.shards {
+        for shard in 0..self.setup.shards_of(node) {
             self.wake(Place::new(node, shard, boot));
         }
     }
@@ -327,7 +343,7 @@ impl World {
         }
         process.stage = Stage::Opening;
         let mut at = self.now;
-        for shard in (0..self.setup.shards).rev() {
+        for shard in (0..self.setup.shards_of(node)).rev() {
             at += 1 + self.dice.below(OPEN_TIME);
             let to = Place { shard, ..place };
             self.agenda.plan(at, Event::Open { to });
@@ -347,7 +363,7 @@ impl World {
             process.stage = Stage::Serving;
             self.node_events.push_back(NodeEvent::Serving { node });
             // The low limit drops tombstones, so it comes after the check of the recovered records.
-            for shard in (0..self.setup.shards).filter(|_| is_memory_full) {
+            for shard in (0..self.setup.shards_of(node)).filter(|_| is_memory_full) {
                 self.deliver_later(Place { shard, ..place }, Input::Renew);
             }
         }
@@ -423,12 +439,12 @@ impl World {
             (Stage::Retiring, _) => {
                 let process = self.hosts[usize::from(place.node)].process.as_ref();
                 let is_for_good = process.is_some_and(|process| process.is_for_good);
-                for shard in 0..self.setup.shards {
+                for shard in 0..self.setup.shards_of(place.node.into()) {
                     self.deliver(Place { shard, ..place }, Input::Retire { is_for_good });
                 }
             }
             (Stage::Closing, _) => {
-                for shard in 0..self.setup.shards {
+                for shard in 0..self.setup.shards_of(place.node.into()) {
                     self.deliver(Place { shard, ..place }, Input::CloseLog);
                 }
             }

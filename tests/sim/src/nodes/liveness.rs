@@ -319,7 +319,7 @@ impl Run {
             // has a link of its own, and loses at most one write to it.
             let setup = &self.swarm.setup;
             for _ in 0..if setup.doubt.needs_majority {
-                setup.shards
+                setup.shards_of(node)
             } else {
                 0
             } {
@@ -347,7 +347,7 @@ impl Run {
 
     /// How many writes a node has refused because its memory was full.
     fn memory_refusals(&self, node: usize) -> u64 {
-        let shards = 0..self.swarm.setup.shards;
+        let shards = 0..self.swarm.setup.shards_of(node);
         let shards = shards.filter_map(|shard| self.world.core(node, shard));
         shards
             .map(|core| core.shard().counters().refused_full)
@@ -365,7 +365,7 @@ impl Run {
         let key = name(key);
         let core = self
             .world
-            .core(node, key.slot().shard(self.swarm.setup.shards));
+            .core(node, key.slot().shard(self.swarm.setup.shards_of(node)));
         core.is_some_and(|core| core.serves(&key))
     }
 

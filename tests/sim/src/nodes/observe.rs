@@ -45,7 +45,7 @@ impl World {
     pub(super) fn note_doubt(&mut self, at: Place) {
         for (slot, watch) in &mut self.doubts {
             let seat = self.hosts[usize::from(at.node)].seat(at);
-            if slot.shard(self.setup.shards) == at.shard
+            if slot.shard(self.setup.shards_of(at.node.into())) == at.shard
                 && seat.is_some_and(|seat| seat.core.is_in_doubt(*slot))
             {
                 watch.doubted_at = Some(Duration::from_nanos(self.now));

@@ -119,7 +119,7 @@ fn connect(run: &mut Run, node: usize, first: usize, any_step: fn(&mut Dice) -> 
         .map_or(number % 3 == 0, |it| it.pipeline.has_hashes);
     let connection = Connection {
         node,
-        shard: u8::try_from(dice.below(setup.shards.into())).expect("few shards"),
+        shard: u8::try_from(dice.below(setup.shards_of(node).into())).expect("few shards"),
         number: if dice.one_in(5) && !has_hashes {
             number | NATIVE
         } else {

@@ -115,8 +115,8 @@ impl Run {
     /// Notes whether a host got records of which a lost host had a copy.
     pub(super) fn note_repair(&mut self, survivors: &[usize], before: &Copies) {
         let lost = (0..self.nodes.len()).filter(|node| !survivors.contains(node));
-        let lost =
-            lost.flat_map(|node| (0..self.swarm.setup.shards).map(move |shard| (node, shard)));
+        let lost = lost
+            .flat_map(|node| (0..self.swarm.setup.shards_of(node)).map(move |shard| (node, shard)));
         let lost = lost.filter_map(|(node, shard)| self.world.last_core(node, shard));
         let lost: BTreeSet<Key> = lost
             .flat_map(|core| held_in(core.shard().store()).into_keys())

@@ -174,16 +174,16 @@ impl Run {
         let written_at = self.ledger.written_at(account, now);
         let account = &self.ledger.accounts[account];
         let key = name(account.key);
-        let shard = key.slot().shard(self.swarm.setup.shards);
+        let shard = |node| key.slot().shard(self.swarm.setup.shards_of(node));
         let version = |core: &Core| core.shard().store().record(&key).map(|it| it.version);
-        let last = self.world.last_core(ended, shard).and_then(version);
+        let last = self.world.last_core(ended, shard(ended)).and_then(version);
         let may_be_deleted = account.kind == Kind::Lock && !self.keeps_tombstones();
         let (mut lags, mut is_kept) = (false, false);
         for node in 0..self.nodes.len() {
             let Some(process) = &self.world.hosts[node].process else {
                 continue;
             };
-            let own = version(&process.seats[usize::from(shard)].core);
+            let own = version(&process.seats[usize::from(shard(node))].core);
             let since = Duration::from_nanos(process.since);
             lags |= own < last && (own.is_some() || may_be_deleted) && since < written_at;
             is_kept |= own >= last && (process.boot == 1 || since + RETURN_MAX < now);
@@ -268,8 +268,8 @@ impl Run {
     /// Describes the record of a key on each host, one host a line.
     pub(super) fn shown_key(&self, key: usize) -> String {
         let key = name(key);
-        let number = key.slot().shard(self.swarm.setup.shards);
         let line = |node: usize| {
+            let number = key.slot().shard(self.swarm.setup.shards_of(node));
             let (state, running) = (self.world.state(node), self.world.core(node, number));
             let running = running.filter(|_| state != NodeState::Recovering);
             let role = match running {

@@ -62,7 +62,7 @@ fn await_none(
 fn find_unsynced(world: &World) -> Option<Finding> {
     let mut served = 0;
     for node in running(world) {
-        for core in (0..world.setup().shards).filter_map(|shard| world.core(node, shard)) {
+        for core in (0..world.setup().shards_of(node)).filter_map(|shard| world.core(node, shard)) {
             let report = core.copies_report();
             if world.state(node) != NodeState::Serving || !core.is_member() {
                 return Some((format!("node {node} is no member"), None));
@@ -113,7 +113,7 @@ fn shown_slot(world: &World, slot: Slot) -> String {
 }
 
 fn shard_of(world: &World, node: usize, slot: Slot) -> Option<&Core> {
-    world.core(node, slot.shard(world.setup().shards))
+    world.core(node, slot.shard(world.setup().shards_of(node)))
 }
 
 fn running(world: &World) -> impl Iterator<Item = usize> {

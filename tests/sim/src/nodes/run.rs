@@ -548,7 +548,7 @@ impl Run {
             })
         };
         let mut lost = 0;
-        for shard in 0..self.swarm.setup.shards {
+        for shard in 0..self.swarm.setup.shards_of(node) {
             let (last, new) = (
                 self.world.last_core(node, shard),
                 self.world.core(node, shard),
@@ -630,8 +630,8 @@ impl Run {
         self.note_end(node);
         self.clients.forget(node, &mut self.history);
         let last = |shard: &u8| self.world.last_core(node, *shard);
-        let dropped =
-            (0..self.swarm.setup.shards).filter(|shard| last(shard).is_some_and(dropped_any));
+        let dropped = (0..self.swarm.setup.shards_of(node))
+            .filter(|shard| last(shard).is_some_and(dropped_any));
         let book = &mut self.nodes[node];
         book.dropped.extend(dropped);
         book.founds = false;
@@ -655,7 +655,7 @@ impl Run {
 
     /// All records of a node, tombstones included.
     pub(super) fn held(&self, node: usize) -> Held {
-        let shards = 0..self.swarm.setup.shards;
+        let shards = 0..self.swarm.setup.shards_of(node);
         let shards = shards.filter_map(|shard| self.world.core(node, shard));
         shards
             .flat_map(|core| held_in(core.shard().store()))
@@ -666,7 +666,7 @@ impl Run {
     pub(super) fn records(&self, node: usize) -> BTreeMap<Key, Found> {
         let wall_ms = self.world.clocks(node).wall_ms;
         let mut records = BTreeMap::new();
-        for shard in 0..self.swarm.setup.shards {
+        for shard in 0..self.swarm.setup.shards_of(node) {
             let Some(core) = self.world.core(node, shard) else {
                 continue;
             };

@@ -24,8 +24,9 @@ pub struct Setup {
     pub seed: u64,
     /// Number of hosts, each with one node.
     pub nodes: usize,
-    /// Shards per node.
+    /// Shards per node, unless `uneven_shards` has a number for it.
     pub shards: u8,
+    pub uneven_shards: Vec<u8>,
     /// The parameters that all members of the ring share.
     pub params: RingParams,
     /// The number of hosts that have a copy of each key.
@@ -97,6 +98,7 @@ impl Setup {
             seed,
             nodes,
             shards: 2,
+            uneven_shards: Vec::new(),
             params: RingParams {
                 ring: "sim".into(),
                 successors: 4,
@@ -146,6 +148,11 @@ impl Setup {
         usize::from(name.port().saturating_sub(FIRST_PORT))
     }
 
+    #[must_use]
+    pub fn shards_of(&self, node: usize) -> u8 {
+        self.uneven_shards.get(node).copied().unwrap_or(self.shards)
+    }
+
     /// The zone of a node. Nodes take turns with the zones.
     pub(super) fn zone_of(&self, name: &NodeName) -> Zone {
         if self.zones == 0 {
@@ -168,7 +175,7 @@ impl Setup {
         let node = peer.id().high();
         CoreConfig {
             shard,
-            shards: self.shards,
+            shards: self.shards_of(Self::node_of(name)),
             params: params.clone(),
             name: name.clone(),
             virtual_nodes: self.virtual_nodes,

@@ -39,7 +39,7 @@ impl World {
         for (seat, shard) in process.seats.iter_mut().zip(0..) {
             if seat.thread.watch.is_none() {
                 seat.thread.watch = Some(StandstillWatch::new(
-                    self.setup.shards.into(),
+                    self.setup.shards_of(node).into(),
                     reach_timeout,
                     now,
                 ));
@@ -55,7 +55,7 @@ impl World {
 
     /// Lets the stopped threads of a node run again. The others have to notice that themselves.
     pub(super) fn resume_threads(&mut self, node: usize) {
-        for shard in 0..self.setup.shards {
+        for shard in 0..self.setup.shards_of(node) {
             let to = Place::new(node, shard, self.hosts[node].boots);
             if let Some(seat) = self.seat(to).filter(|it| it.thread.is_still) {
                 seat.thread.is_still = false;

@@ -87,6 +87,8 @@ pub enum Act {
     Leave,
     /// Pause a process, or the thread of one of its shards, for a while.
     Pause,
+    /// Pause a process together with the clocks of its host.
+    Freeze,
     /// Stall the shards of a node, and delay the messages between them, for a while.
     Stall,
     /// Cut a set of hosts off from the others, in one or both directions.
@@ -143,7 +145,8 @@ pub const KADEMLIA_SEEDS: u64 = 1_000_000_000;
 pub(super) enum Variant {
     /// Each process has its own setting of `reads`, which is `leased` or `confirmed`.
     Usual,
-    /// The ring of `init` with `reads = confirmed` on all hosts.
+    /// The ring of `init` with `reads = confirmed` on all hosts, which may freeze. It has three or five copies, and one,
+    /// two or eight shards, or hosts that differ in them. Every 16th of the first seeds has it too.
     ConfirmedReads,
     /// The ring of `init` with `reads = leased` on all hosts, whose monotonic clocks run at different rates.
     LeasedReads,
@@ -170,6 +173,7 @@ impl Variant {
             ..MOUNTING_SEEDS if seed % 32 == 7 => Self::Isolating,
             ..MOUNTING_SEEDS if seed % 32 == 29 => Self::Filling,
             ..MOUNTING_SEEDS if seed % 32 == 14 => Self::Mounting,
+            ..MOUNTING_SEEDS if seed % 16 == 11 => Self::ConfirmedReads,
             500_000_000..600_000_000 => Self::ConfirmedReads,
             600_000_000..700_000_000 => Self::LeasedReads,
             700_000_000..800_000_000 => Self::Open,
@@ -206,6 +210,12 @@ impl Swarm {
                 .for_each(|it| it.sync = SyncPolicy::Always);
         }
         let mut faults = faults(profile, &setup, &mut dice);
+        if variant == Variant::ConfirmedReads {
+            vary_votes(&mut setup, &mut dice);
+            // A lease would not survive this.
+            let mean = Duration::from_millis(1_500 + dice.below(3_000));
+            faults.extend(dice.one_in(2).then_some((Act::Freeze, mean)));
+        }
         if variant == Variant::Restored {
             // A restore begins only in a sound ring, which needs pauses between the other faults.
             faults.iter_mut().for_each(|(_, mean)| *mean *= 3);
@@ -213,7 +223,9 @@ impl Swarm {
         let safety = Duration::from_millis(12_000 + dice.below(16_000));
         let load = load(profile, &mut dice);
         setup.slots = slots(load.keys + LEDGER_KEYS);
-        setup.compares_clocks = faults.iter().all(|(act, _)| *act != Act::SetClock);
+        setup.compares_clocks = !faults
+            .iter()
+            .any(|it| matches!(it.0, Act::SetClock | Act::Freeze));
         setup.kademlia = (seed >= KADEMLIA_SEEDS).then(|| KademliaConfig {
             k: [1, 2, 3, 20][dice.index(4)],
             alpha: 1 + dice.index(3),
@@ -369,6 +381,22 @@ fn setup(seed: u64, profile: Profile, dice: &mut Dice) -> Setup {
     let wait_ms = [None, None, Some(60_000), Some(5_000), Some(1_500), Some(0)];
     setup.doubt.doubt_wait = wait_ms[dice.index(wait_ms.len())].map(Duration::from_millis);
     setup
+}
+
+/// Chooses the numbers that decide whose votes a read needs, and which shard asks for them.
+fn vary_votes(setup: &mut Setup, dice: &mut Dice) {
+    if dice.one_in(3) {
+        (setup.nodes, setup.params.successors) = (5 + dice.index(2), 4);
+        (setup.copies, setup.write_quorum) = (5, 3);
+    }
+    match dice.index(4) {
+        3 => {
+            setup.uneven_shards = (0..setup.nodes)
+                .map(|_| [1, 2, 3, 8][dice.index(4)])
+                .collect()
+        }
+        even => setup.shards = [1, 2, 8][even],
+    }
 }
 
 /// The slots of the first keys.
@@ -536,7 +564,9 @@ mod tests {
         let acts = |profile: Profile| {
             let swarms = (0..400).map(Swarm::new);
             let mut acts: Vec<Act> = swarms
-                .filter(|swarm| swarm.profile == profile)
+                .filter(|swarm| {
+                    swarm.profile == profile && swarm.variant() != Variant::ConfirmedReads
+                })
                 .flat_map(|swarm| swarm.faults)
                 .map(|(act, _)| act)
                 .collect();

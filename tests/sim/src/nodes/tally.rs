@@ -23,6 +23,8 @@ pub enum FaultKind {
     Reordered,
     /// A process or one of its threads was paused for a while (SIGSTOP).
     Pause,
+    /// The clocks of a host stood still during such a pause.
+    Freeze,
     /// A shard did not get the CPU for a while.
     Stall,
     /// A process was killed (SIGKILL).
@@ -75,7 +77,7 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// All kinds, in the order of their declaration.
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 34] = [
         Self::SlowMessage,
         Self::LinkBroken,
         Self::DialRefused,
@@ -85,6 +87,7 @@ impl FaultKind {
         Self::Duplicate,
         Self::Reordered,
         Self::Pause,
+        Self::Freeze,
         Self::Stall,
         Self::Kill,
         Self::PowerCut,

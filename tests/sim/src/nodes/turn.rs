@@ -25,6 +25,7 @@ use super::host::{Input, Place, Stage};
 use super::link::LinkId;
 use super::net::{Side, nanos};
 use super::node_events::NodeEvent;
+use super::setup::Setup;
 use super::tally::FaultKind;
 use super::world::{Event, World};
 
@@ -247,9 +248,9 @@ impl World {
                 zone: self.setup.zone_of(&peer),
                 ..CopyRules::default()
             },
+            features: features::of_node(self.setup.shards_of(Setup::node_of(&peer))),
             name: peer,
             params: self.setup.params.clone(),
-            features: features::of_node(self.setup.shards),
         };
         if let Some(seat) = self.seat(to) {
             seat.core.handle_hello(&hello, is_dialled, now);
@@ -341,7 +342,7 @@ impl World {
         let Some(process) = &mut self.hosts[usize::from(to.node)].process else {
             return;
         };
-        let since = process.since;
+        let since = process.since + process.frozen_for;
         let seat = &mut process.seats[usize::from(to.shard)];
         let Some(due) = seat.core.poll_timeout() else {
             return;

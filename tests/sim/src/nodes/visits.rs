@@ -247,6 +247,8 @@ const NEW: &[u8] = b"new";
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+    use crate::nodes::net::Path;
     use crate::nodes::run::Run;
     use crate::nodes::swarm::Swarm;
 
@@ -272,9 +274,41 @@ mod tests {
         );
     }
 
+    /// The owner freezes at this time after a read has arrived, is replaced, and thaws with a second read waiting.
+    fn freeze_in_a_round(variant: Variant, seed: u64, after: Duration) -> Outcome {
+        let mut story = Story::new(seed, variant)?;
+        let (owner, shard) = (story.owner, [VISITOR, HOME][seed as usize % 2]);
+        story.read(shard);
+        story.world.run_for(after);
+        story.world.freeze(owner);
+        // The answers of the round may still arrive, but no news of the next owner does.
+        story.world.run_for(Duration::from_millis(20));
+        for other in (0..NODES).filter(|it| *it != owner) {
+            story.world.partition(owner, other);
+        }
+        story.world.run_for(Duration::from_secs(3));
+        story.write((owner + 1) % NODES, NEW)?;
+        let read = story.read(shard);
+        story.world.resume(owner);
+        story.world.run_for(Duration::from_millis(30));
+        story.world.heal_all();
+        story.expect(read, Some(NEW))
+    }
+
+    #[test]
+    fn a_host_that_freezes_with_its_clocks_at_any_moment_of_a_round_serves_no_old_value() {
+        let round = 2 * Path::default().delay_max + Duration::from_micros(200);
+        for step in 0..=16 {
+            let played = freeze_in_a_round(Variant::ConfirmedReads, step.into(), round * step / 16);
+            assert_eq!(played, Ok(()), "step {step}");
+        }
+        let leased = freeze_in_a_round(Variant::LeasedReads, 0, round);
+        assert_eq!(leased, Err("a read has found an outdated value".into()));
+    }
+
     #[test]
     fn no_visit_reads_an_outdated_value() {
-        for (shortcut, story) in super::STORIES {
+        for (shortcut, story) in STORIES {
             assert_eq!(story(), Ok(()), "the story of {shortcut:?}");
         }
     }

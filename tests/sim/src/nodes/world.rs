@@ -141,8 +141,8 @@ impl World {
     #[must_use]
     pub fn new(setup: Setup) -> Self {
         let (mut dice, visit_dice) = (Dice::new(setup.seed), Dice::new(!setup.seed));
-        let mut host = |_| {
-            let drives = (0..setup.shards).map(|_| Drive::new(dice.roll()));
+        let mut host = |node| {
+            let drives = (0..setup.shards_of(node)).map(|_| Drive::new(dice.roll()));
             Host::new(drives.collect(), setup.disk)
         };
         let hosts = (0..setup.nodes).map(&mut host).collect();
@@ -343,7 +343,7 @@ impl World {
             .as_ref()
             .is_some_and(|it| it.stage > Stage::Recovering)
         {
-            for shard in 0..self.setup.shards {
+            for shard in 0..self.setup.shards_of(node) {
                 self.deliver(Place::new(node, shard, boot), input());
             }
         }
