@@ -656,7 +656,7 @@ mod tests {
     fn valkey_gets_as_many_primaries_and_connections_as_the_ring_has_shards() {
         let mut scenario = Scenario::parse(built_in::text("deployed").unwrap()).unwrap();
         scenario.fit_to_cores(4);
-        let [ring, valkey] = [0, 1].map(|it| &scenario.subject[it]);
+        let [ring, valkey] = [0, 2].map(|it| &scenario.subject[it]);
         assert_eq!((ring.nodes, ring.shards, valkey.nodes), (3, 4, 12));
         assert_eq!(
             [ring, valkey].map(|it| scenario.load[0].sized(it).connections),
