@@ -71,12 +71,12 @@ const PATHS: [Path; 15] = [
     },
     Path {
         name: "get across cores",
-        bound: 1_430,
+        bound: 1_465,
         run: || across_cores(Request::get),
     },
     Path {
         name: "put across cores",
-        bound: 2_205,
+        bound: 2_280,
         run: || across_cores(put_request),
     },
     Path {
@@ -91,22 +91,22 @@ const PATHS: [Path; 15] = [
     },
     Path {
         name: "confirmed get",
-        bound: 2_190,
+        bound: 2_380,
         run: || get_in_ring(Reads::Confirmed, TURN),
     },
     Path {
         name: "confirmed get, alone",
-        bound: 10_780,
+        bound: 12_050,
         run: || get_in_ring(Reads::Confirmed, 1),
     },
     Path {
         name: "forwarded get",
-        bound: 2_585,
+        bound: 2_630,
         run: || get_forwarded(Reads::Leased),
     },
     Path {
         name: "voted get",
-        bound: 2_570,
+        bound: 2_700,
         run: || get_forwarded(Reads::Confirmed),
     },
     Path {

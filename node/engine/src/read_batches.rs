@@ -129,13 +129,14 @@ impl ReadBatches {
         self.len -= batch.parts.iter().map(|it| it.0.len).sum::<usize>();
         self.bytes -= batch.entries.len();
         if self.sequences.len() > 2 * self.len + SEQUENCES_KEPT {
-            let first = self
-                .waiting
-                .front()
-                .map_or(self.next_ticket, |it| it.ticket);
-            let tickets = self.next_ticket.wrapping_sub(first);
-            self.sequences
-                .retain(|it| it.1.wrapping_sub(first) < tickets);
+            match self.waiting.front() {
+                Some(first) => {
+                    let tickets = self.next_ticket.wrapping_sub(first.ticket);
+                    self.sequences
+                        .retain(|it| it.1.wrapping_sub(first.ticket) < tickets);
+                }
+                None => self.sequences.clear(),
+            }
             self.sequences
                 .shrink_to(4 * (self.len + SEQUENCES_KEPT), |it| it.0.hash());
         }

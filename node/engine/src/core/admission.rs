@@ -249,14 +249,15 @@ impl Core {
                     // A pipeline that is passed on travels one request at a time, so a claim is quicker.
                     self.owner.hasten(entry.slot, self.now);
                     self.refuse_entry(terms.asker.with_id(entry.id));
-                } else if !(may_read && self.read_entry(entry, located, terms))
-                    && !may_wait.is_some_and(|it| {
+                    continue;
+                }
+                let is_taken = may_read && self.read_entry(entry, located, terms)
+                    || may_wait.as_ref().is_some_and(|it| {
                         self.batch_entry(it.name, (entry, located), terms, || *share)
                     })
-                    && self.admit_entry(peer.map(|it| it.name), entry, located, terms)?
-                        != Taker::Shard
-                    && peer.is_some()
-                {
+                    || self.admit_entry(peer.map(|it| it.name), entry, located, terms)?
+                        == Taker::Shard;
+                if !is_taken && peer.is_some() {
                     refused.push(entry.slot);
                 }
             }
@@ -297,6 +298,7 @@ impl Core {
         true
     }
 
+    #[inline(always)]
     fn get_entry(&mut self, entry: &Entry<'_>, located: &Located, terms: &Terms) -> bool {
         let owner = self.owner.without_effects();
         let Some(found) = owner.read_for(terms, located, &entry.key, self.now) else {
@@ -341,7 +343,7 @@ impl Core {
             return Taker::Elsewhere;
         }
         let mut way = self.way(source, terms, request, probe);
-        if is_new && (self.owner.needs_votes() || !self.read_batches.is_empty()) {
+        if is_new && self.may_batch(request, &way) {
             match self.batch_request(terms, request, &way) {
                 Batching::Joined => return Taker::Shard,
                 Batching::Passed => {}

@@ -38,6 +38,13 @@ pub(super) enum Batching {
 pub(super) type Share = Option<usize>;
 
 impl Core {
+    /// Whether [`Core::batch_request`] may have anything to do. This spares most writes and forwarded reads the call.
+    #[inline(always)]
+    pub(super) fn may_batch(&self, request: &Request<&[u8]>, way: &Way) -> bool {
+        !self.read_batches.is_empty()
+            || self.owner.needs_votes() && stays_on_node(way) && is_simple_read(request)
+    }
+
     /// Lets a client's request wait for votes, if it would take this `way` to a shard of this node, and is a read or
     /// follows one.
     #[inline(never)]
@@ -58,8 +65,7 @@ impl Core {
         if earlier.is_none() && !is_simple_read(request) {
             return Batching::Passed;
         }
-        let may_wait =
-            matches!(way, Way::Serve(_) | Way::Mail(_)) && self.has_room(request.held_bytes());
+        let may_wait = stays_on_node(way) && self.has_room(request.held_bytes());
         let batch = match earlier {
             _ if !may_wait => None,
             // A write uses no votes, so it needs no later round than the read before it.
@@ -89,7 +95,7 @@ impl Core {
     /// Lets the read of a peer wait for votes, if the vote of that peer is too little. Returns whether it waits.
     ///
     /// All reads of a slot get the same answer here, so those of a request batch keep their order.
-    #[inline(always)]
+    #[inline(never)]
     pub(super) fn batch_entry(
         &mut self,
         peer: &NodeName,
@@ -189,6 +195,11 @@ impl Core {
             quorum,
         )
     }
+}
+
+#[inline(always)]
+const fn stays_on_node(way: &Way) -> bool {
+    matches!(way, Way::Serve(_) | Way::Mail(_))
 }
 
 /// The share of each read in the `room` of a peer's request batch. `None` if no read may wait, because another request

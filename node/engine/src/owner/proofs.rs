@@ -53,9 +53,18 @@ impl Owner {
         keys: impl IntoIterator<Item = &'a Key>,
         now: Now,
     ) -> bool {
-        self.votes.is_empty()
-            || self.replica.covers_absence(slot(), &self.votes)
-                && !keys.into_iter().any(|it| self.shard.has_expired(it, now))
+        self.votes.is_empty() || self.votes_prove_absence(slot(), keys, now)
+    }
+
+    #[inline(never)]
+    fn votes_prove_absence<'a>(
+        &self,
+        slot: Slot,
+        keys: impl IntoIterator<Item = &'a Key>,
+        now: Now,
+    ) -> bool {
+        self.replica.covers_absence(slot, &self.votes)
+            && !keys.into_iter().any(|it| self.shard.has_expired(it, now))
     }
 
     /// Whether a request that has left the fast path still has a proof, which is then counted. `takes_votes` says that it

@@ -38,6 +38,7 @@ impl Owner {
         if !self.may_read_now(located, key, now) {
             return LocalRead::Pending;
         }
+        let is_confirmed = self.must_confirm(false);
         let found = self.shard.read(probe, key, now);
         if found.is_none() && !self.proves_absence(|| located.slot_of(key), [key], now)
             || found.is_some_and(|it| match terms {
@@ -48,7 +49,7 @@ impl Owner {
             return LocalRead::Pending;
         }
         self.evictor.recency.touch(probe, now);
-        if self.must_confirm(false) {
+        if is_confirmed {
             self.counters.count_proof(&self.replica, &self.votes);
         }
         self.counters.count_get(found.is_some());

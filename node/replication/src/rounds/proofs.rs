@@ -71,9 +71,16 @@ impl Rounds {
 
     #[inline(always)]
     fn is_covered(&self, id: QuorumId, slot: Slot, votes: &Votes, now: Duration) -> bool {
-        self.quorums[id.0].is_majority(&self.voters, |it| {
-            (now < it.leased_until || self.has_voted(it, votes)) && it.has(slot)
-        })
+        let quorum = &self.quorums[id.0];
+        // A leased read saves the instructions that prepare the search for a vote.
+        if votes.is_empty() {
+            return quorum.is_majority(&self.voters, |it| now < it.leased_until && it.has(slot));
+        }
+        quorum.is_majority(
+            &self.voters,
+            #[inline(always)]
+            |it| (now < it.leased_until || self.has_voted(it, votes)) && it.has(slot),
+        )
     }
 
     #[inline(always)]
@@ -85,7 +92,7 @@ impl Rounds {
     #[inline(always)]
     fn has_voted(&self, voter: &Voter, votes: &Votes) -> bool {
         let agrees = |it: &Voter| {
-            it.answered >= self.votes_from && votes.iter().any(|vote| Some(*vote) == it.vote)
+            it.answered >= self.votes_from && it.vote.is_some_and(|vote| votes.has(vote))
         };
         agrees(voter)
             || planted::takes(Shortcut::VoteMeetsOtherShard)

@@ -95,13 +95,20 @@ impl Quorum {
     /// Whether this host and the voters for which `has` returns true are a majority of each group.
     #[inline(always)]
     pub(super) fn is_majority(&self, voters: &Voters, has: impl Fn(&Voter) -> bool) -> bool {
-        self.majorities.iter().all(|(ids, needed)| {
+        // Each read comes here, and the compiler does not inline `all` with such a closure.
+        'groups: for (ids, needed) in &self.majorities {
             let mut lacking = *needed;
-            ids.iter().any(|id| {
+            for id in ids {
                 lacking -= usize::from(has(&voters[*id]));
-                lacking == 0
-            }) || planted::takes(Shortcut::RemovedPeerCounts) && voters.all.iter().any(&has)
-        })
+                if lacking == 0 {
+                    continue 'groups;
+                }
+            }
+            if !(planted::takes(Shortcut::RemovedPeerCounts) && voters.all.iter().any(&has)) {
+                return false;
+            }
+        }
+        true
     }
 
     /// Call this when another read has become the first one, so that it gets the full time to wait.

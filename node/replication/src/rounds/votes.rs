@@ -76,6 +76,12 @@ impl Votes {
         self.all.iter().take(self.len.into())
     }
 
+    #[inline(always)]
+    pub(super) fn has(&self, vote: Vote) -> bool {
+        // Most reads have one vote.
+        self.all[0] == vote && !self.is_empty() || self.len > 1 && self.iter().any(|it| *it == vote)
+    }
+
     /// A vote that finds no place is dropped, which costs its reads at most a round.
     #[inline]
     fn with(mut self, vote: Vote) -> Self {
