@@ -238,13 +238,13 @@ fn reads_at_the_owner_are_confirmed_first_through_each_interface(hosts: &Hosts) 
     let path = key.replace('{', "%7B").replace('}', "%7D");
     let reads: [(&str, &dyn Fn()); 5] = [
         ("GET", &|| {
-            assert_eq!(hosts.answer(A, &["GET", &key]), text("held"))
+            assert_eq!(hosts.answer(A, &["GET", &key]), text("held"));
         }),
         ("a query", &|| {
-            assert_eq!(hosts.answer(A, &["STRLEN", &key]), Reply::Integer(4))
+            assert_eq!(hosts.answer(A, &["STRLEN", &key]), Reply::Integer(4));
         }),
         ("HTTP", &|| {
-            assert_eq!(node.page(&format!("/kv/{path}")).body, "held")
+            assert_eq!(node.page(&format!("/kv/{path}")).body, "held");
         }),
         ("the DHT API", &|| {
             let found = hosts.ring.client(A).read(&dht::key(&key));

@@ -393,7 +393,7 @@ fn vary_votes(setup: &mut Setup, dice: &mut Dice) {
         3 => {
             setup.uneven_shards = (0..setup.nodes)
                 .map(|_| [1, 2, 3, 8][dice.index(4)])
-                .collect()
+                .collect();
         }
         even => setup.shards = [1, 2, 8][even],
     }
