@@ -103,7 +103,7 @@ impl ReadBatches {
         self.add(batch, read, || None);
     }
 
-    /// The same for the read of a peer, whose long answer may take `room`.
+    /// Adds the read of a peer to a read batch. Its long answer may take `room`.
     pub(crate) fn add_forwarded(
         &mut self,
         batch: (u32, QuorumId),

@@ -24,7 +24,7 @@ use crate::owner::read_queue::ReadQueue;
 use crate::read_batches::{Read, ReadBatch};
 use crate::request::Terms;
 
-/// What [`Core::batch_request`] has done with a request.
+/// [`Core::batch_request`] returns this to say whether a request waits.
 pub(super) enum Batching {
     /// It waits in a read batch.
     Joined,

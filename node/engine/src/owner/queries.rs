@@ -44,7 +44,7 @@ pub(crate) fn is_simple_read(request: &Request<&[u8]>) -> bool {
     }
 }
 
-/// The same for the entry of a request batch.
+/// Whether the entry of a request batch is a GET or a query.
 #[inline(always)]
 pub(crate) fn has_simple_read(entry: &Entry<'_>) -> bool {
     entry.kind == kind::GET || program_in(entry).and_then(only_command).is_some()
