@@ -11,13 +11,9 @@ use harness::{namespace, skip};
 
 use crate::hosts::shells::Hosts;
 
-/// Runs `commands` on the first machine. Returns the first bytes of each connection to port 9000 of the second one,
+/// Runs `commands` on the first machine. Returns the first bytes of each connection to the `listener` on the second one,
 /// where a server demands a password from every client.
-fn overhear(hosts: &Hosts, commands: &str) -> String {
-    let listener = hosts
-        .switch
-        .inside(1, || TcpListener::bind("0.0.0.0:9000"))
-        .unwrap();
+fn overhear(hosts: &Hosts, listener: &TcpListener, commands: &str) -> String {
     let (tell, heard) = mpsc::channel();
     thread::scope(|scope| {
         scope.spawn(move || {
@@ -82,7 +78,10 @@ fn a_password_goes_to_another_machine_in_the_clear_only_on_request() {
     hosts.sh(
         "chordite ca init ca; chordite ca issue ca --advertise ops:1 --role client --out client",
     );
-    let heard = overhear(&hosts, UNASKED);
+    // A child that another test is starting holds a copy of each socket, so a closed port may not be free at once.
+    let listener = hosts.switch.inside(1, || TcpListener::bind("0.0.0.0:9000"));
+    let listener = listener.unwrap();
+    let heard = overhear(&hosts, &listener, UNASKED);
     assert!(
         heard.contains("GET /status") && !heard.contains("secret"),
         "{heard}"
@@ -97,7 +96,7 @@ fn a_password_goes_to_another_machine_in_the_clear_only_on_request() {
             "source-secret",
         ),
     ] {
-        let heard = overhear(&hosts, &format!("{command} || true"));
+        let heard = overhear(&hosts, &listener, &format!("{command} || true"));
         assert!(heard.contains(secret), "{command}: {heard}");
     }
 }
