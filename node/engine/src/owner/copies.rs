@@ -450,6 +450,26 @@ impl Owner {
         })
     }
 
+    /// The latest [`Owner::pending`] of several keys of a slot. A search for each key would pass all writes of the slot
+    /// each time, so that an MGET behind a long MSET could hold the shard for seconds.
+    #[inline]
+    pub(super) fn pending_of_all<'a>(
+        &self,
+        keys: impl Iterator<Item = (&'a Key, Probe)> + Clone,
+        slot: Slot,
+    ) -> Option<Until> {
+        keys.clone().next()?;
+        let pending = self.shard.pending();
+        let written = |(key, probe)| Some((pending.last_write(probe, key)?.lsn, key, probe));
+        match keys.clone().filter_map(written).max_by_key(|it| it.0) {
+            // This write is later than all that the log has committed.
+            Some((_, key, probe)) => self.pending(probe, key, Some(slot)),
+            None => (self.replica)
+                .unconfirmed_of_all(slot, keys.map(|it| it.0), self.shard.committed())
+                .map(Until::Confirmed),
+        }
+    }
+
     /// The event that makes the value of a key visible, if this host has committed the value and
     /// too few others have confirmed it.
     #[inline]

@@ -10,7 +10,6 @@ use proto::time::Now;
 use redis_commands::program::{Outcome, only_command};
 use redis_commands::query::{Cost, Query, Words};
 use redis_commands::view::View;
-use storage::store::Probe;
 
 use super::{Located, Owner};
 use crate::request::Terms;
@@ -141,13 +140,14 @@ impl Owner {
             query.run(&mut view, &mut self.queries.reply)?
         };
         let (keys, reply) = (&self.programs.indexes.queried, &self.queries.reply);
-        let is_pending = |(other, probe): &(Key, Probe)| {
-            other != key
-                && self.pending(*probe, other, Some(slot)).is_some()
+        let others = keys.iter().filter(|(other, _)| other != key);
+        let is_pending = || {
+            let others = others.map(|(other, probe)| (other, *probe));
+            self.pending_of_all(others, slot).is_some()
                 && !planted::takes(Shortcut::QueryChecksFirstKey)
         };
         if reply.len() > self.room.short_bytes
-            || keys.iter().any(is_pending)
+            || is_pending()
             || cost.has_missed && !self.proves_absence(|| slot, keys.iter().map(|it| &it.0), now)
         {
             return None;

@@ -204,8 +204,8 @@ impl<'a> Txn<'a> {
             }
         }
         let last_read = || {
-            let pending = |it: &Used| self.owner.pending(it.probe, &it.key, self.request.slot);
-            used.iter().filter_map(pending).max_by_key(|it| it.lsn())
+            let keys = used.iter().map(|it| (&it.key, it.probe));
+            self.owner.pending_of_all(keys, self.slot())
         };
         Ok(Trace {
             until: self.written.flatten().or_else(last_read),

@@ -14,6 +14,7 @@ use proto::key::Key;
 use proto::message::{Failed, FailureCode};
 use proto::peer::{NodeName, Peer};
 use proto::slot::Slot;
+use smallvec::SmallVec;
 use storage::wal::names::Lsn;
 
 use super::Replica;
@@ -256,6 +257,27 @@ impl Replica {
         self.slots.last_write(slot, |it| {
             (it.key == *key || it.key.flushes(key)) && it.lsn <= upto
         })
+    }
+
+    /// The latest [`Replica::unconfirmed`] of several keys, in one pass over the writes of their slot.
+    #[must_use]
+    pub fn unconfirmed_of_all<'a>(
+        &self,
+        slot: Slot,
+        keys: impl Iterator<Item = &'a Key>,
+        upto: Lsn,
+    ) -> Option<Lsn> {
+        if !self.slots.writing.contains(slot) {
+            return None;
+        }
+        let mut keys = SmallVec::<[_; 8]>::from_iter(keys);
+        keys.sort_unstable();
+        let concerns = |written: &Key| {
+            keys.binary_search(&written).is_ok()
+                || written.flushed_database().is_some() && keys.iter().any(|it| written.flushes(it))
+        };
+        self.slots
+            .last_write(slot, |it| it.lsn <= upto && concerns(&it.key))
     }
 
     /// The last write of a slot that not enough hosts have confirmed.
