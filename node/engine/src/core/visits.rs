@@ -165,8 +165,8 @@ impl Core {
                     let (entries, vote) =
                         request_batch::split(header.kind, body).expect("its reads were counted");
                     let terms = self.terms(Asker::Gateway(*reply));
-                    let vote = vote.filter(|_| self.confirms_reads());
-                    (terms, entries, READS_MAX, Votes::of_gateway(from, vote))
+                    let votes = self.owner.votes_of_gateway(from, vote);
+                    (terms, entries, READS_MAX, votes)
                 }
                 _ => continue,
             };

@@ -3,8 +3,10 @@
 
 use proto::key::Key;
 use proto::message::round::Generation;
+use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
+use replication::Votes;
 
 use super::Owner;
 
@@ -30,6 +32,12 @@ impl Owner {
     /// The vote of this host for all requests that have arrived so far.
     pub(crate) fn own_vote(&self) -> Option<Generation> {
         self.confirms_reads().then(|| self.shard.generation())?
+    }
+
+    /// The votes that count for the reads in a request batch of a `gateway`, which has brought its `vote`.
+    #[inline]
+    pub(crate) fn votes_of_gateway(&self, gateway: &NodeName, vote: Option<Generation>) -> Votes {
+        Votes::of_gateway(gateway, vote.filter(|_| self.confirms_reads()))
     }
 
     /// Whether a read of a slot has its proof, or needs none. A round may become due.

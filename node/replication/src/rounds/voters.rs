@@ -47,7 +47,7 @@ pub(super) struct Voter {
     /// The generation of the peer in which `slots` holds. It is a vote for the reads that arrived before the probe left,
     /// and an equal vote for later reads is as good as a new answer.
     pub(super) vote: Option<Vote>,
-    /// The [`Vote::host`] of the peer, if it gives votes.
+    /// The peer's entry in [`Voters::hosts`], which spares each probe and each answer a search.
     pub(super) host: Option<u64>,
     /// The number of quorums that it belongs to.
     pub(super) quorums: Unhashed<usize>,

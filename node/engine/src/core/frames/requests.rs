@@ -6,7 +6,6 @@ use proto::message::health::ClockState;
 use proto::message::stream::Ack;
 use proto::message::{Answer, Failed, FailureCode, Message, ReplyTo, Request, Role};
 use proto::peer::NodeName;
-use replication::Votes;
 use storage::store::Probe;
 
 use super::{BrokenRule, Sender};
@@ -232,7 +231,7 @@ impl Core {
             return Some(());
         }
         let terms = self.terms(Asker::Gateway(reply));
-        let votes = Votes::of_gateway(sender.name, vote.filter(|_| self.confirms_reads()));
+        let votes = self.owner.votes_of_gateway(sender.name, vote);
         let request_batch = RequestBatch {
             terms,
             start,
