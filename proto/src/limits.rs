@@ -4,6 +4,9 @@
 /// The most shards of a node, however many cores its host has.
 pub const SHARDS_MAX: usize = 64;
 
+/// The most worker threads of a node, with those of its shards.
+pub const THREADS_MAX: usize = SHARDS_MAX;
+
 /// Largest value in bytes that every node and client takes. A ring may allow longer ones.
 pub const VALUE_BYTES_MAX: usize = 1024 * 1024;
 

@@ -233,6 +233,8 @@ pub enum Shortcut {
     ReadTakesLaterValue,
     /// A connection goes on as soon as the time limit of its lost write has passed on the gateway's clock.
     NoWaitForSlowClock,
+    /// A connection moves to another thread while its lost write may still take effect.
+    ClientMovesPastStraggler,
     /// A read visits a shard that has not handled the visitor's earlier mail.
     VisitOvertakesMail,
     /// A visit goes by the time of the visited shard's last input.

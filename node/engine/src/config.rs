@@ -12,8 +12,9 @@ use storage::wal::settings::LogConfig;
 /// The settings of a shard.
 #[derive(Clone, Debug)]
 pub struct CoreConfig {
-    /// This shard's number, from 0.
-    pub shard: u8,
+    /// The number of this engine's thread, from 0. The first threads have the shards with their numbers, and the
+    /// others are spare.
+    pub thread: u8,
     /// The number of shards of the node.
     pub shards: u8,
     /// The parameters that all members of the ring share.
@@ -44,6 +45,15 @@ pub struct CoreConfig {
     pub operations_bytes_max: usize,
     /// The seed of all random choices.
     pub seed: u64,
+}
+
+impl CoreConfig {
+    /// Whether the thread serves only connections, and has neither slots nor a log.
+    #[inline]
+    #[must_use]
+    pub const fn is_spare(&self) -> bool {
+        self.thread >= self.shards
+    }
 }
 
 /// The settings that may change while a shard runs.

@@ -1,4 +1,4 @@
-//! One shard of a node. It passes each input to the state machine that it concerns (peers, ring,
+//! The engine of one thread, which is a shard of its node unless it is spare (`threads`). It passes each input to the state machine that it concerns (peers, ring,
 //! router, gateway, owner, formats, scans or operators), and passes their outputs to each other and to
 //! the outbox. Each request on a key passes through `admission`.
 //!
@@ -27,6 +27,7 @@ pub mod room;
 mod seconding;
 #[cfg(test)]
 mod tests;
+pub(crate) mod threads;
 mod time;
 pub mod visits;
 #[cfg(test)]
@@ -39,6 +40,7 @@ use proto::chord::{Ring, Router};
 use proto::codec::Decoder;
 use proto::copy_rules::Zone;
 use proto::key::{Key, slot_of_database};
+use proto::limits::THREADS_MAX;
 use proto::message::RequestIds;
 use proto::message::copies::Copied;
 use proto::message::health::ClockState;
@@ -59,6 +61,7 @@ pub use self::builder::{Builder, Leases, StoredLevels};
 use self::effect::Effect;
 pub use self::frames::BrokenRule;
 use self::lazy::Lazy;
+use self::threads::Running;
 use super::counters::Counters;
 use super::gateway::Gateway;
 pub use super::gateway::OPERATIONS_MAX;
@@ -76,6 +79,7 @@ use crate::cluster::peers::tunnels::Tunnels;
 use crate::cluster::roster::Roster;
 pub use crate::config::{CoreConfig, ShardRenewal};
 use crate::ids::{TAG_CRAWL, TAG_HEALTH, TAG_RING, TAG_ROUTER, TAG_SCAN};
+use crate::latency::Histogram;
 use crate::outbox::Outbox;
 pub use crate::outbox::{effect, mail};
 use crate::read_batches::ReadBatches;
@@ -113,7 +117,10 @@ pub struct Core {
     own_slots: (SlotSet, bool),
     /// Requests that other shards have not answered yet: those of clients, and all.
     handed_over: (usize, usize),
-    /// For each shard, the number of its last parcel that this one has handled.
+    running: Running,
+    /// On shard 0: the requests that the spare threads have counted.
+    spare_requests: Histogram,
+    /// For each thread, the number of its last parcel that this one has handled.
     parcels_handled: Vec<u64>,
     /// The buffer for the outcomes of the queries in this shard's visits.
     visit_outcomes: Vec<u8>,
@@ -158,7 +165,11 @@ impl Core {
             config.operations_max <= OPERATIONS_MAX,
             "request ids tell at most 2^16 operations apart"
         );
-        let (shard, name, seed) = (config.shard, &config.name, config.seed);
+        assert!(
+            !config.is_spare() || config.log.is_none(),
+            "a spare thread has no log"
+        );
+        let (shard, name, seed) = (config.thread, &config.name, config.seed);
         let make_ring = || {
             let mut ring = Ring::new(
                 &config.chord,
@@ -218,7 +229,9 @@ impl Core {
             slots_lost_at: Duration::ZERO,
             own_slots: Default::default(),
             handed_over: (0, 0),
-            parcels_handled: vec![0; config.shards.into()],
+            running: Running::at_start_of(&config),
+            spare_requests: Histogram::default(),
+            parcels_handled: vec![0; THREADS_MAX],
             visit_outcomes: Vec::new(),
             counters: Counters::default(),
             now: Now::default(),
@@ -750,7 +763,7 @@ impl Core {
     /// The number of other nodes' members in the routing view; 0 on all shards but shard 0.
     #[must_use]
     pub fn members_known(&self) -> usize {
-        if self.config.shard == 0 {
+        if self.config.thread == 0 {
             self.view.hops.len()
         } else {
             0

@@ -80,6 +80,8 @@ pub(super) struct Gateway {
     pub(super) capabilities: Capabilities,
     order: Order,
     stragglers: Stragglers,
+    /// The latest end of a straggler of this thread's clients, on whichever shard it is.
+    pub(crate) stragglers_until: Duration,
     pub(crate) fences: Fences,
     pub(super) majority: Majority,
     pub(super) slot_map: SlotMap,
@@ -128,17 +130,18 @@ impl Gateway {
     pub(super) fn new(config: &CoreConfig, capabilities: Capabilities) -> Self {
         Self {
             name: config.name.clone(),
-            shard: config.shard,
+            shard: config.thread,
             shards: config.shards,
             params: config.params.clone(),
             request_deadline: config.request_deadline,
             operations_max: config.operations_max,
             bytes_max: config.operations_bytes_max,
-            operations: Operations::new(config.shard),
+            operations: Operations::new(config.thread),
             request_batches: RequestBatches::default(),
             capabilities,
             order: Order::new(config.store.seed),
             stragglers: Stragglers::default(),
+            stragglers_until: Duration::ZERO,
             fences: Fences::new(),
             majority: Majority::default(),
             own_until: Duration::ZERO,
@@ -152,7 +155,7 @@ impl Gateway {
             clocks: Clocks::default(),
             refuses_clients: false,
             sends_once: false,
-            writes: config.seed.rotate_left(17) ^ u64::from(config.shard),
+            writes: config.seed.rotate_left(17) ^ u64::from(config.thread),
             counters: Counters::default(),
         }
     }
@@ -430,7 +433,7 @@ impl Gateway {
                     true => FailureCode::NotMember,
                     false => FailureCode::NoRoute,
                 };
-                self.note_silence(index, GivenUp::Here, cx.now);
+                self.note_silence(index, GivenUp::Here, cx);
                 self.fail(index, code, cx);
             } else if !operation.is_write()
                 && let Stage::Owner(name) = &operation.stage

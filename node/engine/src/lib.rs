@@ -22,7 +22,7 @@
 //! let params = RingParams { ring: "demo".into(), successors: 4, virtual_nodes_max: 1, value_max: 1_000 };
 //! let second = Duration::from_secs(1);
 //! let config = CoreConfig {
-//!     shard: 0,
+//!     thread: 0,
 //!     shards: 1,
 //!     slots: vec![key.slot()],
 //!     log: None,
@@ -63,6 +63,7 @@
 
 #![warn(missing_docs)]
 
+pub mod balance;
 pub mod broker;
 pub mod cluster;
 mod config;

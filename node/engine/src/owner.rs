@@ -408,7 +408,7 @@ impl Owner {
     #[inline(always)]
     pub(super) fn locate(&self, key: &Key) -> Located {
         self.locate_in(
-            (!self.is_alone || self.config.shards > 1).then(|| key.slot()),
+            (!self.is_alone || self.config.shards > 1 || self.config.shard > 0).then(|| key.slot()),
             key,
         )
     }

@@ -190,6 +190,11 @@ impl RingClock {
         self.mailed
     }
 
+    /// The last verdict that the other threads have got.
+    pub(crate) const fn mailed(&self) -> Option<Verdict> {
+        self.mailed
+    }
+
     /// The answer to a peer, at this corrected time.
     pub(crate) const fn reading(&self, now: Now) -> ClockReading {
         ClockReading {

@@ -184,6 +184,15 @@ impl Peers {
         path
     }
 
+    /// Dials a peer with a ping, unless this thread has a link to it, waits for one, or has failed to get one.
+    pub(crate) fn link(&mut self, host: &NodeName, now: Duration) {
+        let is_untried = |it: &Peer| it.path == Path::Direct && it.silence.is_none();
+        if !self.is_linked(host) && self.table.get(host).is_none_or(is_untried) {
+            self.expect(host, now);
+            self.ping(host, now);
+        }
+    }
+
     /// A link to a peer is up. One that the peer has dialled shows only that it runs.
     pub(crate) fn handle_hello(
         &mut self,

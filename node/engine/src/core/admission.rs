@@ -171,7 +171,7 @@ impl Core {
     }
 
     const fn front(&self, ticket: Ticket) -> Asker {
-        let shard = self.config.shard;
+        let shard = self.config.thread;
         Asker::Front { shard, ticket }
     }
 
@@ -588,7 +588,7 @@ impl Core {
     /// before it told the length.
     fn lacked_by_call(&self, terms: &Terms, mut request: Request<&[u8]>) -> Option<usize> {
         let is_own = request.is_call()
-            && self.owner.shard_of(&mut request) == self.config.shard
+            && self.owner.shard_of(&mut request) == self.config.thread
             && self.owner.takes(&mut request);
         is_own.then(|| self.owner.lacked_room(&terms.asker, &request, self.now))?
     }

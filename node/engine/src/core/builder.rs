@@ -169,7 +169,7 @@ impl Core {
 
     fn set_routing(&mut self, kademlia: Option<KademliaConfig>, has_proximity: bool) {
         if let Some(config) = kademlia {
-            let seed = !self.config.seed ^ u64::from(self.config.shard);
+            let seed = !self.config.seed ^ u64::from(self.config.thread);
             self.router.use_kademlia(config, seed);
             self.ring.iter_mut().for_each(|it| it.drop_fingers());
         }

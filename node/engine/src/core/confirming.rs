@@ -179,12 +179,15 @@ impl Core {
     fn batch_quorum(&mut self, slot: Slot) -> Option<QuorumId> {
         // The links of this shard end at the shards of this slot, so a probe wakes one thread.
         let (home, owner) = (
-            Slot::new(self.config.shard.into()),
+            Slot::new(self.config.thread.into()),
             self.owner.without_effects(),
         );
-        owner
-            .needs_votes()
-            .then(|| owner.replica.batch_quorum(slot, home))?
+        owner.needs_votes().then_some(())?;
+        let quorum = owner.replica.batch_quorum(slot, home);
+        if quorum.is_none() && self.is_spare() {
+            self.link_replicas(slot);
+        }
+        quorum
     }
 
     #[inline(always)]

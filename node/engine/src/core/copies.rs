@@ -95,12 +95,13 @@ impl Core {
         let is_refused = is_claim && self.replica().detour(slot, self.now.mono).is_some();
         if (is_catching_up || is_refused) && !self.owner.may_forward(from, slot) {
             self.owner.forwarders.insert(from.clone());
-            self.mail_others(|| Mail::Forwarder(from.clone()));
+            self.mail_shards(|| Mail::Forwarder(from.clone()));
         }
     }
 
     pub(super) fn send_about_copies(&mut self, output: Output) {
-        let id = |slot: u16, exchange| RequestId::of(self.config.shard, TAG_COPIES, slot, exchange);
+        let id =
+            |slot: u16, exchange| RequestId::of(self.config.thread, TAG_COPIES, slot, exchange);
         match output {
             Output::Request {
                 to,
@@ -137,7 +138,7 @@ impl Core {
         }
         let replica = &mut self.owner.without_effects().replica;
         replica.begin_round(|host| self.outbox.has_frames_to(host));
-        let id = |slot| RequestId::of(self.config.shard, TAG_COPIES, slot, NO_EXCHANGE);
+        let id = |slot| RequestId::of(self.config.thread, TAG_COPIES, slot, NO_EXCHANGE);
         while let Some((to, question)) = replica.poll_question() {
             let out = self.outbox.frames_to(to);
             match question {

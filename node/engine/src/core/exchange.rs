@@ -76,7 +76,7 @@ impl Core {
         while let Some((to, slot, evict)) = self.owner.evictor.demands.pop() {
             self.outbox.send(
                 &to,
-                RequestId::of(self.config.shard, TAG_COPIES, slot.number(), 0),
+                RequestId::of(self.config.thread, TAG_COPIES, slot.number(), 0),
                 &Message::Evict(evict),
             );
         }
@@ -129,12 +129,12 @@ impl Core {
             if host != self.config.name {
                 self.outbox.send(
                     &host,
-                    RequestId::of(self.config.shard, 0, shard.into(), 0),
+                    RequestId::of(self.config.thread, 0, shard.into(), 0),
                     &Message::Push(&push),
                 );
-            } else if shard == self.config.shard {
+            } else if shard == self.config.thread {
                 self.outbox.push(Effect::Push(push));
-            } else if shard < self.config.shards {
+            } else if self.running.contains(shard) {
                 self.outbox.mail(shard, Mail::Push(push));
             }
         }
@@ -155,7 +155,7 @@ impl Core {
     /// Tells the shard from which a read came that the answer has to wait for the disk.
     pub(super) fn tell_later(&mut self, asker: Asker, request: &Request<&[u8]>) {
         if let Asker::Front { shard, ticket } = asker
-            && shard != self.config.shard
+            && shard != self.config.thread
             && !request.is_write()
             && !self.confirms_reads()
         {
@@ -203,7 +203,7 @@ impl Core {
         ring.note_drained(Ring::poll_timeout);
         // Without the need for a majority, clients expect a host to serve at once, whatever others do.
         if let Some(joiners) = joiners.filter(|_| self.formats.doubt_rules.needs_majority) {
-            self.mail_others(|| Mail::Joiners(joiners.clone()));
+            self.mail_shards(|| Mail::Joiners(joiners.clone()));
             self.owner.expect_joiners(&joiners, self.now);
         }
         if let Some(view) = view {
@@ -214,7 +214,7 @@ impl Core {
             if view.own != self.view.own {
                 self.take_neighbours(&view);
             }
-            self.mail_others(|| Mail::View(Arc::clone(&view)));
+            self.mail_threads(|| Mail::View(Arc::clone(&view)));
             self.take_view(&view);
         }
         has_moved
@@ -249,7 +249,7 @@ impl Core {
         while let Some(roster) = &mut self.roster
             && let Some(output) = roster.poll_output()
         {
-            let id = RequestId::of(self.config.shard, TAG_ROSTER, 0, 0);
+            let id = RequestId::of(self.config.thread, TAG_ROSTER, 0, 0);
             match output {
                 RosterOutput::Probe(host) => {
                     self.outbox.send(
@@ -263,7 +263,7 @@ impl Core {
                         .send_frame(host, codec::frame(id, &Message::Report(roster.report())));
                 }
                 RosterOutput::Gone(hosts) => {
-                    self.mail_others(|| Mail::Gone(hosts.clone()));
+                    self.mail_threads(|| Mail::Gone(hosts.clone()));
                     self.take_gone(hosts);
                 }
             }
@@ -321,9 +321,9 @@ impl Core {
                 RouterOutput::Tell { to, message } if to == self.config.name => {
                     let (home, mail) =
                         (lookup_of(&message).shard(), Mail::LookupEnd(message.into()));
-                    if home == self.config.shard {
+                    if home == self.config.thread {
                         self.take_mail(mail, &Values::default());
-                    } else if home < self.config.shards {
+                    } else if self.running.contains(home) {
                         self.outbox.mail(home, mail);
                     }
                 }
@@ -407,7 +407,7 @@ impl Core {
     /// Answers a scan of this node, here or on the shard that has its first slot.
     pub(super) fn take_own_scan(&mut self, id: RequestId, scan: Scan) {
         let home = scan.from.slot().shard(self.config.shards);
-        if home != self.config.shard {
+        if home != self.config.thread {
             return self.outbox.mail(home, Mail::Scan(id, scan));
         }
         let page = self.page(&scan);

@@ -136,12 +136,12 @@ impl Core {
                 LevelOutput::Risen(level) if format == Format::Names => {
                     self.outbox.first.push_back(Effect::Level(level));
                     self.owner.handle_level(level, self.now);
-                    self.mail_others(|| Mail::Level(format, level));
+                    self.mail_threads(|| Mail::Level(format, level));
                 }
                 LevelOutput::Risen(level) => {
                     let names = self.formats.names.own();
                     self.outbox.first.push_back(Effect::Level(names));
-                    self.mail_others(|| Mail::Level(format, level));
+                    self.mail_threads(|| Mail::Level(format, level));
                 }
                 LevelOutput::Ask(host) => {
                     self.outbox.send_frame(host, self.level_frames(&[format]));
@@ -152,7 +152,7 @@ impl Core {
 
     /// The frames that tell the levels of these formats, as far as the ring follows them.
     pub(super) fn level_frames(&self, formats: &[Format]) -> Vec<u8> {
-        let id = RequestId::of(self.config.shard, TAG_LEVEL, 0, 0);
+        let id = RequestId::of(self.config.thread, TAG_LEVEL, 0, 0);
         let levels = formats.iter().filter_map(|it| self.own_level(*it));
         levels
             .flat_map(|it| codec::frame(id, &Message::Level(it)))

@@ -69,7 +69,7 @@ impl Core {
         if role == Role::Node && !Origin::of(link).is_tunnel() {
             self.peers.handle_requests(from);
         }
-        let shard = self.config.shard;
+        let shard = self.config.thread;
         let sender = |header: &Header| Sender {
             reply: ReplyTo {
                 shard,
@@ -138,13 +138,15 @@ impl Core {
     /// The shard that handles a request, if it is another one.
     fn home(&self, header: &Header) -> Option<u8> {
         let id = header.request;
+        let named = u8::try_from(id.instance()).unwrap_or(0);
         let home = match inbound::rules(header.kind).home {
             Home::Any => return None,
             Home::Ring => 0,
             Home::Asker => id.shard(),
-            Home::Named => u8::try_from(id.instance()).unwrap_or(0),
+            Home::Named => Some(named).filter(|it| *it < self.config.shards)?,
+            Home::Thread => named,
             Home::Slot => Slot::new(id.instance()).shard(self.config.shards),
         };
-        (home != self.config.shard && home < self.config.shards).then_some(home)
+        (home != self.config.thread && self.running.contains(home)).then_some(home)
     }
 }

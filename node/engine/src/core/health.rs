@@ -33,7 +33,7 @@ impl Core {
             records_sent: counters.copied_records,
             bytes_sent: counters.copied_bytes,
             clock_skew_ms: self.clock_skew_ms(),
-            requests: counters.latencies.requests().counts(),
+            requests: (counters.latencies.requests().plus(&self.spare_requests)).counts(),
         }
     }
 

@@ -20,6 +20,8 @@ pub(super) enum Home {
     Asker,
     /// The shard whose number is the instance of the request id.
     Named,
+    /// The thread that the request id names, which may be spare.
+    Thread,
     /// The shard of the slot that is the instance of the request id.
     Slot,
 }
@@ -61,7 +63,7 @@ pub(super) const fn rules(kind: u8) -> Rules {
         REPORT | FIND_NODE                      => (Home::Ring,  Nothing,  Fate::Lost),
         FOUND | LOOKUP_FAILED                   => (Home::Asker, Nothing,  Fate::Lost),
         GET_SUMMARY | GET_DOUBT | ACCEPT_LOSS   => (Home::Named, Nothing,  Fate::Lost),
-        PUSH                                    => (Home::Named, Nothing,  Fate::Lost),
+        PUSH                                    => (Home::Thread, Nothing, Fate::Lost),
         REQUEST_BATCH | VOTED_BATCH             => (Home::Named, Nothing,  Fate::RequestBatchRefused),
         COPIES_ASK | LABELLED_ASK | ASK_IN_TERM => (Home::Slot,  Nothing,  Fate::Refused),
         GROUP_ASK | RANKED_ASK                  => (Home::Slot,  Nothing,  Fate::Refused),

@@ -76,7 +76,7 @@ impl Core {
 
     pub(super) fn take_mail(&mut self, mail: Mail, values: &Values) {
         match mail {
-            Mail::Fence(shard, fence) if shard == self.config.shard => {
+            Mail::Fence(shard, fence) if shard == self.config.thread => {
                 self.gateway.handle_fence(fence);
             }
             Mail::Fence(shard, fence) => {
@@ -111,7 +111,7 @@ impl Core {
                         self.outbox.note_slot();
                     }
                 }
-                self.outbox.relay((self.config.shard, link), frames);
+                self.outbox.relay((self.config.thread, link), frames);
             }
             Mail::RequestBatch(_) => unreachable!("runs are served together"),
             Mail::Answer { asker, answer } => {
@@ -142,7 +142,10 @@ impl Core {
             Mail::Voted => self.begin_seconding(),
             Mail::Seconded => self.count_seconded(),
             Mail::View(view) => self.take_view(&view),
-            Mail::Close { link, reason } => self.outbox.close(self.config.shard, link, reason),
+            Mail::Running(running) => self.running = self.running.max(running),
+            Mail::History(history) => self.take_history(history),
+            Mail::Straggler(until) => self.gateway.expect_straggler(until),
+            Mail::Close { link, reason } => self.outbox.close(self.config.thread, link, reason),
         }
     }
 
@@ -192,6 +195,9 @@ impl Core {
             | Mail::Voted
             | Mail::Seconded
             | Mail::View(_)
+            | Mail::Running(_)
+            | Mail::History(_)
+            | Mail::Straggler(_)
             | Mail::Close { .. } => true,
         });
         (!parcel.is_empty()).then_some(parcel)
@@ -217,11 +223,5 @@ impl Core {
             },
         }
         None
-    }
-
-    pub(super) fn mail_others(&mut self, mail: impl Fn() -> Mail) {
-        for shard in (0..self.config.shards).filter(|it| *it != self.config.shard) {
-            self.outbox.mail(shard, mail());
-        }
     }
 }

@@ -115,7 +115,7 @@ impl Core {
             }
             Tunnel::Frames(frames) => match self.tunnels.onward(reply) {
                 Some((number, target)) => {
-                    let id = RequestId::of(self.config.shard, TAG_CARRIED, 0, number);
+                    let id = RequestId::of(self.config.thread, TAG_CARRIED, 0, number);
                     let frame = codec::frame(
                         id,
                         &Message::Tunnel(Tunnel::From(sender.name.clone(), frames)),
@@ -205,11 +205,11 @@ impl Core {
 
     #[cold]
     fn apply_finding(&mut self, output: PeersOutput) {
-        let (id, now) = (RequestId::of(self.config.shard, TAG_PEERS, 0, 0), self.now);
+        let (id, now) = (RequestId::of(self.config.thread, TAG_PEERS, 0, 0), self.now);
         match output {
             PeersOutput::Ping(to) => {
                 let frames =
-                    codec::frame(ids::of_ping(self.config.shard, now.mono), &Message::Ping);
+                    codec::frame(ids::of_ping(self.config.thread, now.mono), &Message::Ping);
                 self.outbox.first.push_back(Effect::Send { to, frames });
             }
             PeersOutput::PingVia(to) => self.outbox.send(&to, id, &Message::Ping),
@@ -218,7 +218,7 @@ impl Core {
                 self.outbox.first.push_back(Effect::Send { to, frames });
             }
             PeersOutput::Answer(to, rumour) => self.outbox.reply(to, &Message::Rumour(rumour)),
-            PeersOutput::TellShards(rumour) => self.mail_others(|| Mail::Rumour(rumour.clone())),
+            PeersOutput::TellShards(rumour) => self.mail_threads(|| Mail::Rumour(rumour.clone())),
             PeersOutput::Open(host, via) => {
                 let frames =
                     codec::frame(self.tunnel_id(&via), &Message::Tunnel(Tunnel::Open(host)));
@@ -367,7 +367,7 @@ impl Core {
     }
 
     fn tunnel_id(&self, via: &Via) -> RequestId {
-        RequestId::of(self.config.shard, TAG_PEERS, 0, via.number)
+        RequestId::of(self.config.thread, TAG_PEERS, 0, via.number)
     }
 }
 

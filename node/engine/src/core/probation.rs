@@ -40,7 +40,7 @@ impl Core {
     pub(super) fn forget_probation(&mut self, host: &NodeName) {
         if self.probations.contains_key(host) {
             let finding = Finding::OnProbation(Duration::ZERO);
-            self.mail_others(|| {
+            self.mail_threads(|| {
                 Mail::Rumour(Rumour {
                     host: host.clone(),
                     finding,

@@ -36,7 +36,7 @@ impl Core {
     pub fn handle_grant(&mut self, demand: Demand, is_wanted: bool, now: Now) {
         self.now = now;
         match demand.number.shard() {
-            shard if shard == self.config.shard => {
+            shard if shard == self.config.thread => {
                 self.steer_gateway(|it, cx| it.handle_grant(&demand, is_wanted, cx));
             }
             shard => self.outbox.mail(shard, Mail::Grant(demand, is_wanted)),
@@ -63,7 +63,7 @@ impl Core {
         }
         let lacked = self.owner.lacked_room(&terms.asker, &request, self.now);
         if self.owner.serving(&mut request) == Serving::Here
-            && (self.owner.shard_of(&mut request) != self.config.shard
+            && (self.owner.shard_of(&mut request) != self.config.thread
                 || self.owner.takes(&mut request))
         {
             self.gateway.note_busy(index, self.now);

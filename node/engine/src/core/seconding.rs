@@ -52,7 +52,7 @@ impl Core {
         }
         self.owner
             .steer_copies(|it, shard| it.end_seconding(shard, now));
-        match self.config.shard {
+        match self.config.thread {
             0 => self.count_seconded(),
             _ => self.outbox.mail(0, Mail::Seconded),
         }
@@ -66,7 +66,7 @@ impl Core {
             && self.name_level() == FormatLevel::Joining
             && !planted::takes(Shortcut::FounderServesAlone)
         {
-            self.mail_others(|| Mail::Voted);
+            self.mail_shards(|| Mail::Voted);
             self.begin_seconding();
         }
     }

@@ -36,11 +36,11 @@ impl Core {
         );
         input(&mut self.clock, mono);
         while let Some((peer, number)) = self.clock.poll_ask(mono) {
-            let id = RequestId::of(self.config.shard, TAG_HEALTH, 0, number);
+            let id = RequestId::of(self.config.thread, TAG_HEALTH, 0, number);
             self.outbox.send(&peer, id, &Message::GetClock);
         }
         if let Some(verdict) = self.clock.poll_verdict() {
-            self.mail_others(|| Mail::Clock(verdict));
+            self.mail_threads(|| Mail::Clock(verdict));
         }
         self.now = self.now.shifted(self.clock.correction_ms() - correction_ms);
         if state == ClockState::Comparing && self.clock.state() != state {

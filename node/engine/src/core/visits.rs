@@ -87,7 +87,7 @@ impl Core {
     ) -> bool {
         let place = parcel.place.expect("a parcel with reads has a place");
         assert_eq!(
-            place.from, self.config.shard,
+            place.from, self.config.thread,
             "only the sender of a parcel visits"
         );
         // An earlier parcel may have a write that these reads have to see.

@@ -86,7 +86,7 @@ impl Gateway {
             return;
         };
         // This records the peer and the attempt that are given up, so it precedes the new attempt and its stage.
-        self.note_silence(index, GivenUp::Here, cx.now);
+        self.note_silence(index, GivenUp::Here, cx);
         let until = cx.now.mono + self.relay_timeout();
         let operation = self.operations.next_attempt(index);
         // The silent owner may be dead: the next request has to look it up again.
@@ -127,7 +127,7 @@ impl Gateway {
             operation.is_repeatable() && answer.route_mut().is_some_and(|it| it.timeouts > 0);
         if was_repeated || matches!(&answer, Answer::Failed(it) if it.code == FailureCode::Unknown)
         {
-            self.note_straggler(index, GivenUp::ByPeer, cx.now);
+            self.note_straggler(index, GivenUp::ByPeer, cx);
         }
         let operation = self.operations.at(index);
         if let Answer::Failed(failed) = &answer {

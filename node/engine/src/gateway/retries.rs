@@ -290,7 +290,7 @@ impl Gateway {
             self.operations.at(index).peer().is_some(),
             "a silence is noted before a pause forgets the peer"
         );
-        self.note_silence(index, given_up, cx.now);
+        self.note_silence(index, given_up, cx);
         let delay = self.relay_delay();
         let operation = self.operations.at(index);
         if matches!(operation.stage, Stage::Relay(_)) {

@@ -17,8 +17,9 @@ use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::WriteId;
 
-use super::Gateway;
 use super::order::OrderingKey;
+use super::{Context, Gateway};
+use crate::outbox::mail::Mail;
 
 #[derive(Default)]
 pub(super) struct Stragglers(BTreeMap<OrderingKey, Vec<Straggler>>);
@@ -45,15 +46,15 @@ pub(super) enum GivenUp {
 
 impl Gateway {
     /// The peer of an operation has not told its outcome. Call this before a pause or a new attempt forgets that peer.
-    pub(super) fn note_silence(&mut self, index: u16, given_up: GivenUp, now: Now) {
-        self.note_straggler(index, given_up, now);
+    pub(super) fn note_silence(&mut self, index: u16, given_up: GivenUp, cx: &mut Context<'_>) {
+        self.note_straggler(index, given_up, cx);
         self.unanswered
-            .extend(self.operations.at(index).note_silence(now));
+            .extend(self.operations.at(index).note_silence(cx.now));
     }
 
     /// Remembers the present attempt of an operation, if it is a client's write that may still be on its way.
-    pub(super) fn note_straggler(&mut self, index: u16, given_up: GivenUp, now: Now) {
-        let operation = self.operations.at(index);
+    pub(super) fn note_straggler(&mut self, index: u16, given_up: GivenUp, cx: &mut Context<'_>) {
+        let (operation, now) = (self.operations.at(index), cx.now);
         let is_under_way = operation.is_write()
             && operation.ordering_key.is_some()
             && !operation.attempt.has_landed;
@@ -81,6 +82,13 @@ impl Gateway {
             until,
         };
         if let Some(end) = straggler.end(now) {
+            // The thread of the client has to know of it before the answer, after which the client could move. The
+            // wall clock may step back, so only `until` is certain.
+            match straggler.shard {
+                _ if planted::takes(Shortcut::ClientMovesPastStraggler) => {}
+                own if own == self.shard => self.expect_straggler(until),
+                other => cx.outbox.mail(other, Mail::Straggler(until)),
+            }
             self.sweep.expect(end);
             self.stragglers
                 .0
@@ -88,6 +96,11 @@ impl Gateway {
                 .or_default()
                 .push(straggler);
         }
+    }
+
+    /// A write of this thread's clients may take effect until this time.
+    pub(crate) fn expect_straggler(&mut self, until: Duration) {
+        self.stragglers_until = self.stragglers_until.max(until);
     }
 
     /// Pauses the first operation of a sequence if a straggler could take effect after it. Returns whether it does.

@@ -2,6 +2,7 @@
 //! mail that a turn has for a shard at once.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use proto::chord::Joiners;
 use proto::codec::request_batch;
@@ -18,6 +19,7 @@ use storage::store::prefetch_start;
 
 use super::effect::{Demand, RoomEvent};
 use crate::cluster::clock::Verdict;
+use crate::core::threads::{RingHistory, Running};
 use crate::request::{Asker, Terms, Ticket};
 use crate::values::{Answers, Span, Values, give_room};
 
@@ -154,6 +156,12 @@ pub(crate) enum Mail {
     Joiners(Joiners),
     /// The routing view that shard 0 publishes.
     View(SharedView),
+    /// A spare thread is about to start.
+    Running(Running),
+    /// The last of the first mails to a spare thread.
+    History(RingHistory),
+    /// A write of one of the receiving thread's clients may take effect until this time, whatever its answer says.
+    Straggler(Duration),
     /// Close a link that the receiving shard holds: its peer broke the rules.
     Close {
         link: u64,

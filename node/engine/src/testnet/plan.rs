@@ -164,7 +164,7 @@ impl Plan {
         let bootstrappers = if self.needs_majority { 3 } else { 1 };
         let seed = host as u64;
         CoreConfig {
-            shard,
+            thread: shard,
             shards: self.shards,
             params: params(),
             name: name(host),

@@ -215,7 +215,8 @@ impl Placement {
     }
 
     /// The hosts that should have a copy, besides this one.
-    pub(crate) fn replicas(&self, slot: Slot) -> Arc<[NodeName]> {
+    #[must_use]
+    pub fn replicas(&self, slot: Slot) -> Arc<[NodeName]> {
         Arc::clone(
             self.stretch(slot)
                 .replicas

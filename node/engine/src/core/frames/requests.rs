@@ -203,7 +203,7 @@ impl Core {
 
     /// Tells all shards that a host is about to leave the ring.
     fn take_leaving(&mut self, reply: ReplyTo, from: &NodeName) {
-        self.mail_others(|| Mail::Leaving(from.clone()));
+        self.mail_threads(|| Mail::Leaving(from.clone()));
         self.owner.handle_leaving(from, self.now);
         self.outbox.reply(reply, &Message::Done);
     }
@@ -218,7 +218,7 @@ impl Core {
         let (mut rest, vote) = request_batch::split(header.kind, body)?;
         let (reply, start, len) = (sender.reply, 0, batch::REQUESTS_MAX);
         // The shard of the link would take the answer to another id for that of a request which it has handed over.
-        if reply.shard != self.config.shard
+        if reply.shard != self.config.thread
             && !request_batch::entries(body).all(|it| ids::is_batched(it.id))
         {
             return None;
