@@ -45,8 +45,8 @@ pub use layers::{ENVIRONMENT_PREFIX, Flag, Setting, Settings};
 pub use paths::credential_name;
 pub use renewal::Renewal;
 pub use value::{
-    Admission, IoDriver, LogFormat, LogLevel, Minority, Reads, Routing, parse_duration, parse_key,
-    show_sync, whole_seconds,
+    Admission, Balancing, IoDriver, LogFormat, LogLevel, Minority, Reads, Routing, parse_duration,
+    parse_key, show_sync, whole_seconds,
 };
 
 /// All settings of a node; [`keys::KEYS`] documents each with its unit, default and range.
@@ -83,7 +83,9 @@ pub struct Config {
     pub encryption_previous_key: Option<MasterKey>,
     pub encryption_previous_key_file: Option<PathBuf>,
     pub ring: String,
+    pub threads: u8,
     pub shards: u8,
+    pub balancing: Balancing,
     pub replication: u8,
     pub write_quorum: u8,
     pub write_quorum_min: u8,
@@ -229,6 +231,7 @@ impl Config {
 
     pub const fn sizes(&self) -> Sizes {
         Sizes {
+            threads: self.threads,
             shards: self.shards,
             memory_max: self.memory_max,
             buffers_max: self.buffers_max,
@@ -421,7 +424,9 @@ impl Config {
             encryption_previous_key: None,
             encryption_previous_key_file: None,
             ring: String::new(),
+            threads: 0,
             shards: 0,
+            balancing: Balancing::Fill,
             replication: 0,
             write_quorum: 0,
             write_quorum_min: 0,

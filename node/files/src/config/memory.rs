@@ -10,6 +10,18 @@ pub const fn resident_of_shards(memory_max: u64, buffers_max: u64, shards: u8) -
     used + used / 4 + BASE_BYTES + further_shards_bytes(shards)
 }
 
+/// The memory that the threads without a shard add, once all of them have had clients. [`BASE_BYTES`] covers the first
+/// threads of any kind.
+#[must_use]
+pub const fn resident_of_spare_threads(threads: u8, shards: u8) -> u64 {
+    let counted = if shards > BASE_SHARDS {
+        shards
+    } else {
+        BASE_SHARDS
+    };
+    threads.saturating_sub(counted) as u64 * SPARE_THREAD_BYTES
+}
+
 /// [`BASE_BYTES`] covers the first shards.
 const fn further_shards_bytes(shards: u8) -> u64 {
     shards.saturating_sub(BASE_SHARDS) as u64 * SHARD_BYTES
@@ -90,12 +102,14 @@ fn limit_of(groups: &str, mount: &Path) -> Option<u64> {
 }
 
 pub(super) const BUFFERS_BYTES_MIN: u64 = 16 << 20;
-pub(super) const BUFFERS_BYTES_PER_SHARD: u64 = 32 << 20;
+pub(super) const BUFFERS_BYTES_PER_THREAD: u64 = 32 << 20;
 const SMALL_BUFFERS_BYTES: u64 = 32 << 20;
 const BASE_BYTES: u64 = 88 << 20;
 const BASE_SHARDS: u8 = 4;
 /// The tables, the log's batches and the heap of a shard, as `cargo bench --bench footprint` shows them.
 const SHARD_BYTES: u64 = 12 << 20;
+/// The tables, the links and the heap of a spare thread.
+const SPARE_THREAD_BYTES: u64 = 8 << 20;
 
 #[cfg(test)]
 mod tests {

@@ -75,23 +75,34 @@ pub(super) fn fit_sizes(
 ) {
     let is_chosen = |key: &str| !settings[key].is_default();
     let choices = Choices {
-        shards: is_chosen("shards").then_some(config.shards),
+        threads: is_chosen("threads").then_some(config.threads),
+        shards: (!settings["shards"].is_auto()).then_some(config.shards),
         memory_max: is_chosen("memory_max").then_some(config.memory_max),
         buffers_max: is_chosen("buffers_max").then_some(config.buffers_max),
         value_max: config.value_max,
     };
     let sizes = host.sizes(&choices, || stored_shards(config.data_dir.as_deref()?));
-    config.shards = sizes.shards;
+    let is_raised = choices.threads.is_some_and(|it| it < sizes.threads);
+    if is_raised {
+        config.notes.push(format!(
+            "{}: threads is raised to {}, because each shard needs a thread: set shards to get fewer",
+            settings["threads"].at, sizes.threads
+        ));
+    }
+    (config.threads, config.shards) = (sizes.threads, sizes.shards);
     config.memory_max = sizes.memory_max;
     config.buffers_max = sizes.buffers_max;
     config.notes.extend(host.shortage(sizes));
     // A reload parses these texts again.
     for (key, text) in [
+        ("threads", sizes.threads.to_string()),
         ("shards", sizes.shards.to_string()),
         ("memory_max", show_size(sizes.memory_max)),
         ("buffers_max", show_size(sizes.buffers_max)),
     ] {
-        if let Some(setting) = settings.get_mut(key).filter(|it| it.is_default()) {
+        let is_fitted =
+            |it: &&mut Setting| it.is_default() || it.is_auto() || key == "threads" && is_raised;
+        if let Some(setting) = settings.get_mut(key).filter(is_fitted) {
             setting.text = text;
         }
     }
@@ -112,12 +123,12 @@ pub(super) fn complete(config: &mut Config, settings: &mut Settings) -> Result<(
             setting.at, setting.text
         ));
     }
-    let shards = usize::from(config.shards);
+    let threads = usize::from(config.threads);
     if let Some(setting) = settings
         .get_mut("requests_max")
         .filter(|it| it.is_default())
     {
-        config.requests_max = (config.requests_max * shards).min(REQUESTS_MAX);
+        config.requests_max = (config.requests_max * threads).min(REQUESTS_MAX);
         setting.text = config.requests_max.to_string();
     }
     let script_time_max = Duration::from_millis(config.reach_timeout.as_millis() as u64 * 2 / 5);

@@ -48,10 +48,10 @@ impl Config {
             if setting.is_auto() && self.settings.get(key.name).is_some_and(Setting::is_auto) {
                 continue;
             }
-            // These defaults follow the number of shards, which changes only at a restart.
+            // These defaults follow the numbers of threads and shards, which change only at a restart.
             let is_default = |config: &Self| config.settings[key.name].is_default();
             if matches!(key.name, "requests_max" | "buffers_max")
-                && new.shards != self.shards
+                && (new.threads, new.shards) != (self.threads, self.shards)
                 && is_default(self)
                 && is_default(new)
             {
@@ -92,11 +92,11 @@ mod tests {
     }
 
     #[test]
-    fn the_default_of_requests_max_grows_with_the_shards() {
+    fn the_default_of_requests_max_grows_with_the_threads() {
         let requests_max = |settings: &[&str]| config(settings).requests_max;
-        assert_eq!(requests_max(&["shards=1"]), 800);
-        assert_eq!(requests_max(&["shards=16"]), 12_800);
-        assert_eq!(requests_max(&["shards=16", "requests_max=800"]), 800);
+        assert_eq!(requests_max(&["threads=1"]), 800);
+        assert_eq!(requests_max(&["threads=16"]), 12_800);
+        assert_eq!(requests_max(&["threads=16", "requests_max=800"]), 800);
     }
 
     #[test]

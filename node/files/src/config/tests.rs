@@ -266,7 +266,7 @@ const WRONG_LINES: &[(&str, &str)] = &[
     ),
     (
         "shards = 65",
-        "shards = 65: too large; allowed: `cores` or a whole number from 1 to 64",
+        "shards = 65: too large; allowed: `auto`, `cores` or a whole number from 1 to 64",
     ),
     (
         "replication = 0",
@@ -665,7 +665,7 @@ fn what_is_missing_or_blank_is_named() {
 fn variables_and_flags_are_named_in_their_errors() {
     assert_eq!(
         error(MINIMAL, &[("CHORDITE_SHARDS", "0")], &[]),
-        "environment variable CHORDITE_SHARDS: shards = 0: too small; allowed: `cores` or a \
+        "environment variable CHORDITE_SHARDS: shards = 0: too small; allowed: `auto`, `cores` or a \
          whole number from 1 to 64"
     );
     assert_eq!(

@@ -80,6 +80,16 @@ words! {
 }
 
 words! {
+    /// How connections move between threads (`balancing`).
+    Balancing {
+        Fill = "fill",
+        Off = "off",
+        Spare = "spare",
+        Rotate = "rotate",
+    }
+}
+
+words! {
     /// How a host becomes a member (`admission`).
     Admission {
         Authority = "authority",

@@ -10,7 +10,9 @@ use storage::store::Eviction;
 use storage::wal::buffer::BLOCK_BYTES;
 use storage::wal::settings::{SEGMENT_BYTES_LEAST, SEGMENT_BYTES_MOST};
 
-use super::super::value::{Admission, IoDriver, LogFormat, LogLevel, Minority, Reads, Routing};
+use super::super::value::{
+    Admission, Balancing, IoDriver, LogFormat, LogLevel, Minority, Reads, Routing,
+};
 use super::super::{AUTO, Config, DEFAULT_P2P_ADDRESS};
 use super::{Key, Kind, Section};
 use crate::config::memory::BUFFERS_BYTES_MIN;
@@ -236,16 +238,40 @@ pub const KEYS: &[Key] = &[
          restart loses it",
     ),
     dht(
-        "shards",
+        "threads",
         Some("cores"),
         Kind::Count {
             min: 1,
-            max: SHARDS_MAX,
+            max: limits::THREADS_MAX as u64,
             words: &[("cores", || sizing::cores().into())],
+            set: |c, v| c.threads = narrow(v),
+        },
+        "The most worker threads, and at least as many as shards. Those without a shard start when \
+         connections need them. The default is less if the memory has no room for so many",
+    ),
+    dht(
+        "shards",
+        Some("auto"),
+        Kind::Count {
+            min: 1,
+            max: SHARDS_MAX,
+            words: &[("auto", || 1), ("cores", || sizing::cores().into())],
             set: |c, v| c.shards = narrow(v),
         },
-        "Worker threads, each with its own part of the store. The default is less if the memory has no room for so many",
+        "Parts of the store, each with its own thread, log and links. `auto` keeps the number of an \
+         existing data folder. Otherwise it is a quarter of the threads, from 2 to 8, and less if the \
+         node has one thread or no room for so many",
     ),
+    live(dht(
+        "balancing",
+        Some("fill"),
+        Kind::Word {
+            words: Balancing::WORDS,
+            set: |c, i| c.balancing = Balancing::ALL[i],
+        },
+        "How connections move between threads. fill: to as few as the load needs. off: not at all. For \
+         benchmarks and tests, spare: to the threads without a shard; rotate: to the next one, again and again",
+    )),
     dht(
         "replication",
         Some("3"),
@@ -638,7 +664,7 @@ pub const KEYS: &[Key] = &[
         }),
         "Client requests that may wait for other nodes, other shards and the disk at a time; the \
          node reads further ones later. Raise it where nodes are far from each other. The default \
-         is multiplied by the number of shards",
+         is multiplied by the number of threads",
     )),
     live(dht(
         "buffers_max",
@@ -646,7 +672,7 @@ pub const KEYS: &[Key] = &[
         size(BUFFERS_BYTES_MIN, 16 << 40, |c, v| c.buffers_max = v),
         "Memory for requests from clients and for answers that they have not read yet, beside \
          memory_max. When it is full, the node stops reading connections that hold much of it, and \
-         closes those whose clients are silent. The default is at least 32 MiB for each shard, \
+         closes those whose clients are silent. The default is at least 32 MiB for each thread, \
          and less if the host or the cgroup has no room for it",
     )),
     dht(
@@ -691,7 +717,7 @@ pub const KEYS: &[Key] = &[
         "busy_poll_us",
         Some("0"),
         count(0, 1_000_000, |c, v| c.busy_poll_us = narrow(v)),
-        "Microseconds that a shard polls for more work before it sleeps; 0 sleeps at once. io_uring \
+        "Microseconds that a thread polls for more work before it sleeps; 0 sleeps at once. io_uring \
          only",
     ),
     dht(
@@ -701,7 +727,7 @@ pub const KEYS: &[Key] = &[
             words: &["off", "on"],
             set: |c, i| c.has_visits = i == 1,
         },
-        "Let a shard read from a sleeping shard instead of waking it",
+        "Let a thread read from a sleeping shard instead of waking it",
     ),
     live(dht(
         "log_level",
