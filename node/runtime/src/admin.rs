@@ -265,7 +265,7 @@ async fn ring(State(node): State<Arc<Node>>) -> Result<Response, Refusal> {
 /// All members of the ring, with the state of their hosts.
 async fn hosts(node: &Node) -> Result<Vec<RingMember>, NoAnswer> {
     let mut members = members(node, AdminRequest::Hosts).await?;
-    let shards = node.run_all(|it| it.shell.look(Core::summary)).await?;
+    let shards = node.run_shards(|it| it.shell.look(Core::summary)).await?;
     let summary = shards.iter().fold(Summary::default(), Summary::plus);
     let name = node.current().config.advertise.to_string();
     if let Some(own) = members.iter_mut().find(|member| member.node == name) {
@@ -418,7 +418,7 @@ async fn reload(State(node): State<Arc<Node>>) -> Result<String, Refusal> {
 }
 
 async fn repair(State(node): State<Arc<Node>>) -> Result<&'static str, Refusal> {
-    node.run_all(|it| it.shell.input(Core::compare_copies))
+    node.run_shards(|it| it.shell.input(Core::compare_copies))
         .await?;
     Ok("all copies are being compared\n")
 }

@@ -87,11 +87,11 @@ impl Admission {
     pub(crate) fn new(
         config: &Config,
         claims: Claims,
-        lent_requests: Arc<AtomicUsize>,
+        request_claims: Arc<AtomicUsize>,
         rate_limits: Arc<RateLimits>,
     ) -> Self {
-        let request_pool = RequestPool::new(lent_requests, config.shards, config.requests_max);
-        let buffers = BufferPool::new(claims, config.shards, config.buffers_max);
+        let request_pool = RequestPool::new(request_claims, config.threads, config.requests_max);
+        let buffers = BufferPool::new(claims, (config.threads, config.shards), config.buffers_max);
         Self {
             requests: Rc::clone(&request_pool.share),
             request_pool,
@@ -109,10 +109,15 @@ impl Admission {
         self.buffers.set_max(config.buffers_max);
     }
 
-    /// Settles with the other shards, at the end of a turn.
+    /// Settles with the other threads, at the end of a turn.
     pub(crate) fn balance(&self) {
-        self.request_pool.balance(self.ready.clients().requests > 0);
+        self.balance_requests();
         self.buffers.balance();
+    }
+
+    /// Call this at the beginning of a turn too, because other threads may have taken the free requests meanwhile.
+    pub(crate) fn balance_requests(&self) {
+        self.request_pool.balance(self.ready.clients().requests);
     }
 
     /// The free requests that no client waits for.

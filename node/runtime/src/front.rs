@@ -8,6 +8,7 @@ mod connection;
 pub(crate) mod connections;
 mod dht;
 mod group;
+pub(crate) mod moves;
 mod ordered;
 pub(crate) mod resp;
 pub(crate) mod session;

@@ -268,6 +268,9 @@ pub(crate) const RATE_LOG_PAUSE: Duration = Duration::from_secs(60);
 /// Time that a call from the admin thread to a shard may take.
 pub(crate) const ADMIN_DEADLINE: Duration = Duration::from_secs(15);
 
+/// The longest time for which a connection stops reading in order to move. That covers the writes of a slow disk.
+pub(crate) const MOVE_DEADLINE: Duration = Duration::from_millis(250);
+
 /// Time to finish client requests in flight at shutdown.
 pub(crate) const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
 

@@ -122,6 +122,7 @@ impl Links {
                 race(time::sleep(Duration::from_secs(1)), self.closing.opened()).await
         {
             spare.close_idle(&mut self.dialled.borrow_mut(), self.shell.read_clock());
+            race(self.shell.awake(), self.closing.opened()).await;
         }
     }
 

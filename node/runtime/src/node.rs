@@ -3,7 +3,7 @@
 
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use std::{fs, io};
@@ -30,10 +30,11 @@ use self::control::{Call, ShardReport};
 use self::prepare::Prepared;
 use self::reload::Reloader;
 use self::start::Startup;
-use self::worker::{Go, Worker};
+use self::worker::{Go, ShardParts, Worker};
 use super::cluster::{Cluster, port_for_others};
 use super::error::ServeError;
 use super::founding::SharedFounding;
+use super::front::moves::Inboxes;
 use super::front::resp::question::Question;
 use super::limits::{ADMIN_DEADLINE, CONTROL_QUEUE, OPERATIONS_BYTES_MAX};
 use super::link::home::Homes;
@@ -48,6 +49,7 @@ use crate::io::descriptors::ConnectionsMax;
 use crate::io::driver::{DriverChoice, DriverError};
 
 pub(crate) mod aliases;
+mod balancing;
 mod certificate_watch;
 mod connections;
 pub(crate) mod control;
@@ -83,8 +85,16 @@ pub(crate) struct Node {
     /// Shared with the workers: the memory and the files that HTTP clients take from theirs.
     pub(crate) claims: Claims,
     pub(crate) connections_max: ConnectionsMax,
-    /// Sends calls to each worker.
-    pub(crate) shards: Vec<flume::Sender<Call>>,
+    /// Sends calls to each worker that runs or may start.
+    pub(crate) threads: Vec<flume::Sender<Call>>,
+    /// The number of the first workers, which have a shard each.
+    pub(crate) shards: usize,
+    /// The threads of the workers that have started, in their order.
+    workers: Mutex<Vec<JoinHandle<()>>>,
+    /// Notified when a worker has been busy for a while.
+    balancer: Arc<Notify>,
+    /// When the shards have last limited the node, in monotonic time.
+    limited_at: Mutex<Option<Duration>>,
     /// Shared with the workers: the map of the ring for clients of Redis Cluster.
     pub(crate) cluster: Arc<Cluster>,
     /// Questions of clients about the whole node.
@@ -95,7 +105,7 @@ pub(crate) struct Node {
     pub(crate) other_mode: OtherMode,
     /// Shared with the workers.
     pulses: Pulses,
-    /// The shards whose threads stand still.
+    /// The threads that stand still.
     still_shards: watch::Sender<Vec<usize>>,
     /// The contents of `peers.json`. The lock is held while the file is written.
     stored_roster: Arc<tokio::sync::Mutex<Remembered>>,
@@ -148,8 +158,9 @@ impl Phase {
 /// A node whose workers run, and everything that is needed to finish its start and to stop it.
 pub(crate) struct Started {
     pub(crate) node: Arc<Node>,
-    workers: Vec<JoinHandle<()>>,
-    /// Disconnected when all workers have ended.
+    /// The workers that start when connections need them.
+    spares: Vec<Worker>,
+    /// Disconnected when the workers of all shards have ended.
     pub(crate) lost: flume::Receiver<()>,
     pub(crate) http: Vec<(Service, TcpListener)>,
     startup: Startup,
@@ -166,36 +177,43 @@ pub(crate) enum NoAnswer {
 }
 
 impl Node {
-    /// Starts the workers and waits until each has its event loop. They do not serve yet.
+    /// Starts the workers of the shards, and waits until each has its event loop. They do not serve yet.
     pub(crate) fn start(prepared: Prepared, reloader: Reloader) -> Result<Started, ServeError> {
         let (current, data) = (prepared.current, prepared.data);
         let config = &current.config;
         let (ready, readiness) = flume::unbounded();
         let (lost_sender, lost) = flume::bounded::<()>(1);
-        let (mut shards, mut workers, mut go) = (Vec::new(), Vec::new(), Vec::new());
-        let plans = shard_plans(config)?;
+        let (mut threads, mut workers, mut go) = (Vec::new(), Vec::new(), Vec::new());
+        let (count, mut spares) = (prepared.connections_max.threads, Vec::new());
+        let plans = thread_plans(config, count)?;
         let (recovered_sender, recovered) = flume::unbounded();
-        let mails = mailbox::ports(config.shards);
+        let mails = mailbox::ports(count);
         let rate_limits = RateLimits::new(config);
-        let pulses = Pulses::new(config.shards);
+        let pulses = Pulses::new(count, config.shards);
         let founding = SharedFounding::new(data.as_ref(), config)
             .map_err(|error| system("reading random bytes", error))?;
         let other_mode = OtherMode::new(config);
-        let seats = Seats::new(if config.has_visits { config.shards } else { 0 });
+        let seats = Seats::new(if config.has_visits && count > 1 {
+            config.shards
+        } else {
+            0
+        });
         let (disk_queue, lender) = (Arc::default(), data::pool::lender(config.shards));
         let generations = generations(seed()?);
-        let (booker, lent_requests) = (booker(config.shards), Arc::default());
+        let (booker, request_claims) = (booker(config.shards), Arc::default());
         let (claims, homes) = (Claims::default(), Homes::new(config.shards));
         let (cluster, (asked, questions)) = (Arc::default(), flume::bounded(CONTROL_QUEUE));
-        for ((plan, mail), listeners) in plans.into_iter().zip(mails).zip(prepared.listeners) {
+        let (inboxes, balancer) = (Inboxes::new(count), Arc::<Notify>::default());
+        let mut listeners = prepared.listeners.into_iter();
+        for (plan, mail) in plans.into_iter().zip(mails) {
             let (calls, call_queue) = flume::bounded(CONTROL_QUEUE);
-            let (go_sender, go_receiver) = flume::bounded(1);
             let worker = Worker {
                 ports: Ports {
-                    number: plan.core.shard,
+                    number: plan.core.thread,
                     mail,
                     claims: claims.clone(),
-                    lent_requests: Arc::clone(&lent_requests),
+                    request_claims: Arc::clone(&request_claims),
+                    balancer: Arc::clone(&balancer),
                     pulses: pulses.clone(),
                     seats: seats.clone(),
                     founding: founding.clone(),
@@ -205,23 +223,31 @@ impl Node {
                     connections_max: prepared.connections_max.clone(),
                 },
                 homes: homes.clone(),
+                inboxes: inboxes.clone(),
                 core: plan.core,
-                lender: lender.clone(),
-                booker: booker.clone(),
+                shard: listeners.next().map(|listeners| ShardParts {
+                    lender: lender.clone(),
+                    booker: booker.clone(),
+                    listeners,
+                    recovered: recovered_sender.clone(),
+                }),
                 generations: generations.clone(),
                 choice: prepared.choice.clone(),
                 cpu: plan.cpu,
                 busy_poll: plan.busy_poll,
-                listeners,
                 cluster: Arc::clone(&cluster),
                 questions: asked.clone(),
                 current: Arc::clone(&current),
                 calls: call_queue,
-                recovered: recovered_sender.clone(),
             };
-            let (ready, lost) = (ready.clone(), lost_sender.clone());
+            threads.push(calls);
+            if worker.shard.is_none() {
+                spares.push(worker);
+                continue;
+            }
+            let (go_sender, go_receiver) = flume::bounded(1);
+            let (ready, lost) = (ready.clone(), Some(lost_sender.clone()));
             workers.push(launch(worker, ready, go_receiver, lost)?);
-            shards.push(calls);
             go.push(go_sender);
         }
         drop((ready, lost_sender, recovered_sender));
@@ -235,7 +261,11 @@ impl Node {
             rate_limits,
             claims,
             connections_max: prepared.connections_max,
-            shards,
+            threads,
+            shards: workers.len(),
+            workers: Mutex::new(workers),
+            balancer,
+            limited_at: Mutex::default(),
             cluster,
             questions,
             phase: Mutex::new(Phase::Preparing("starting".into())),
@@ -249,7 +279,7 @@ impl Node {
         });
         Ok(Started {
             node,
-            workers,
+            spares,
             lost,
             http: prepared.http,
             startup: Startup {
@@ -260,17 +290,46 @@ impl Node {
         })
     }
 
-    /// Sends a call to shard `shard` and waits for the answer.
+    fn workers(&self) -> MutexGuard<'_, Vec<JoinHandle<()>>> {
+        self.workers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The number of workers that have started.
+    pub(crate) fn running(&self) -> usize {
+        self.workers().len()
+    }
+
+    fn add_thread(&self, thread: JoinHandle<()>) {
+        self.workers().push(thread);
+    }
+
+    fn note_shard_limit(&self, at: Option<Duration>) {
+        *self
+            .limited_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = at;
+    }
+
+    /// The time since the threads of the shards have last limited the node, if they ever have.
+    pub(crate) fn shard_limit_age(&self) -> Option<Duration> {
+        let at = *self
+            .limited_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        Some(crate::io::clock::monotonic().saturating_sub(at?))
+    }
+
+    /// Sends a call to a running thread and waits for the answer.
     pub(crate) async fn ask<T>(
         &self,
-        shard: usize,
+        thread: usize,
         call: impl FnOnce(oneshot::Sender<T>) -> Call,
     ) -> Result<T, NoAnswer> {
         if let Phase::Preparing(why) = self.phase() {
             return Err(NoAnswer::Preparing(why));
         }
         let (sender, receiver) = oneshot::channel();
-        let calls = self.shards.get(shard).ok_or(NoAnswer::Late)?;
+        let calls = self.threads.get(thread).ok_or(NoAnswer::Late)?;
         let exchange = async {
             calls
                 .send_async(call(sender))
@@ -291,24 +350,40 @@ impl Node {
         self.run(0, |it| it.shell.input(input)).await
     }
 
-    /// Runs `work` on the thread of a shard, and returns its result.
+    /// Runs `work` on a running thread, and returns its result.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
-        shard: usize,
+        thread: usize,
         work: impl FnOnce(&Connections) -> T + Send + 'static,
     ) -> Result<T, NoAnswer> {
         let call = |reply: oneshot::Sender<T>| Call::Run(Box::new(|it| drop(reply.send(work(it)))));
-        self.ask(shard, call).await
+        self.ask(thread, call).await
     }
 
-    /// The same on all shards, one after the other.
+    /// Runs `work` on all running threads, one after the other.
     pub(crate) async fn run_all<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Connections) -> T + Clone + Send + 'static,
     ) -> Result<Vec<T>, NoAnswer> {
+        self.run_first(self.running(), work).await
+    }
+
+    /// Runs `work` on the threads of all shards, one after the other.
+    pub(crate) async fn run_shards<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Connections) -> T + Clone + Send + 'static,
+    ) -> Result<Vec<T>, NoAnswer> {
+        self.run_first(self.shards, work).await
+    }
+
+    async fn run_first<T: Send + 'static>(
+        &self,
+        threads: usize,
+        work: impl FnOnce(&Connections) -> T + Clone + Send + 'static,
+    ) -> Result<Vec<T>, NoAnswer> {
         let mut all = Vec::new();
-        for shard in 0..self.shards.len() {
-            all.push(self.run(shard, work.clone()).await?);
+        for thread in 0..threads {
+            all.push(self.run(thread, work.clone()).await?);
         }
         Ok(all)
     }
@@ -329,7 +404,7 @@ impl Node {
         self.run(0, ShardReport::of).await
     }
 
-    /// The reports of all shards, in their order. Of the dropped tombstones they show only those that a copy
+    /// The reports of all running threads, in their order. Of the dropped tombstones they show only those that a copy
     /// may lack. The node judges these as a whole, so the first report has them all.
     pub(crate) async fn reports(&self) -> Result<Vec<ShardReport>, NoAnswer> {
         let mut reports = self.run_all(ShardReport::of).await?;
@@ -365,9 +440,9 @@ fn launch(
     worker: Worker,
     ready: flume::Sender<Result<DriverChoice, DriverError>>,
     go: flume::Receiver<Go>,
-    lost: flume::Sender<()>,
+    lost: Option<flume::Sender<()>>,
 ) -> Result<JoinHandle<()>, ServeError> {
-    let name = format!("chordite-core-{}", worker.core.shard);
+    let name = format!("chordite-core-{}", worker.core.thread);
     let run = move || {
         worker.run(&ready, &go);
         drop(lost);
@@ -380,33 +455,37 @@ fn launch(
     spawned.map_err(|error| system("starting a worker thread", error))
 }
 
-struct ShardPlan {
+struct ThreadPlan {
     core: CoreConfig,
     cpu: Option<CoreId>,
     busy_poll: Duration,
 }
 
-fn shard_plans(config: &Config) -> Result<Vec<ShardPlan>, ServeError> {
+fn thread_plans(config: &Config, count: u8) -> Result<Vec<ThreadPlan>, ServeError> {
     let cpus = core_affinity::get_core_ids().unwrap_or_default();
-    let shards = usize::from(config.shards);
+    let threads = usize::from(count);
     // Pin only threads that poll: a pinned thread waits whenever another one has its CPU. The node
     // also has to use every CPU, or several nodes on one host would all take the same first CPUs.
-    let is_pinned = config.busy_poll_us > 0 && shards == cpus.len();
+    let is_pinned = config.busy_poll_us > 0 && threads == cpus.len();
     let mut busy_poll = Duration::from_micros(u64::from(config.busy_poll_us));
-    if !busy_poll.is_zero() && shards > cpus.len() {
+    if !busy_poll.is_zero() && threads > cpus.len() {
         let cpus = cpus.len();
         tracing::warn!(
             cpus,
-            shards,
+            threads,
             "busy_poll_us is ignored: there are more threads than CPUs"
         );
         busy_poll = Duration::ZERO;
     }
     let mut plans = Vec::new();
-    for index in 0..config.shards {
-        let core = core_config(config, index, seed()?, seed()?);
+    for index in 0..count {
+        let mut core = core_config(config, index, seed()?, seed()?);
+        if core.is_spare() {
+            // It gets new settings at its start.
+            core.slots = Vec::new();
+        }
         let cpu = cpus.get(usize::from(index)).copied().filter(|_| is_pinned);
-        plans.push(ShardPlan {
+        plans.push(ThreadPlan {
             core,
             cpu,
             busy_poll,
@@ -446,11 +525,12 @@ pub(super) fn renewal(config: &Config) -> ShardRenewal {
 }
 
 /// Clients can learn about `seed` from the ids of their writes, so hash tables have their own.
-fn core_config(config: &Config, shard: u8, seed: u64, hash_seed: u64) -> CoreConfig {
+fn core_config(config: &Config, thread: u8, seed: u64, hash_seed: u64) -> CoreConfig {
     let params = config.ring_params();
     let node = Peer::derive(&params, &config.advertise, 0).map_or(0, |peer| peer.id().high());
+    let is_shard = thread < config.shards;
     CoreConfig {
-        shard,
+        thread,
         shards: config.shards,
         params: params.clone(),
         name: config.advertise.clone(),
@@ -483,9 +563,9 @@ fn core_config(config: &Config, shard: u8, seed: u64, hash_seed: u64) -> CoreCon
         request_deadline: config.request_deadline,
         operations_max: OPERATIONS_MAX,
         operations_bytes_max: OPERATIONS_BYTES_MAX,
-        log: config.data_dir.is_some().then_some(LogConfig {
+        log: (is_shard && config.data_dir.is_some()).then_some(LogConfig {
             node,
-            shard: u16::from(shard),
+            shard: u16::from(thread),
             segment_bytes: config.segment_bytes,
             sync: config.fsync,
             space_percent: config.wal_space_percent,

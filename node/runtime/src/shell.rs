@@ -1,9 +1,10 @@
-//! The shell around one shard: passes inputs to the engine and carries out its outputs.
+//! The shell around the engine of one thread: passes inputs to the engine and carries out its outputs.
 //!
 //! A turn of the event loop handles all inputs that are ready. The first input schedules the end of
 //! the turn after the others, and there the outputs are carried out. So all frames for one peer
 //! leave in one send. The clock is read for each input.
 
+mod activity;
 pub(crate) mod busy_poll;
 pub(crate) mod format_1;
 pub(crate) mod long_answers;
@@ -33,11 +34,12 @@ use engine::latency::Histogram;
 use engine::standstill::StandstillWatch;
 use files::config::Config;
 use proto::peer::NodeName;
-use proto::time::Now;
+use proto::time::{Now, earliest};
 use smallvec::SmallVec;
 use storage::wal::cipher::MasterKey;
 use storage::wal::log::AppendError;
 
+use self::activity::Activity;
 use self::pulses::Pulses;
 use self::seats::{OwnCore, Seats};
 use self::slices::Slices;
@@ -62,10 +64,13 @@ use crate::io::tasks::Tasks;
 use crate::io::timer::Timer;
 use crate::mode::OtherMode;
 
-/// One shard and everything that its tasks share. It never leaves its thread.
+/// One engine and everything that its tasks share. It never leaves its thread.
 pub(crate) struct Shell {
     core: OwnCore,
+    /// The number of the thread, which is also that of its shard unless it is spare.
     pub(crate) number: u8,
+    pub(crate) is_spare: bool,
+    activity: Activity,
     clock: Clock,
     /// A copy of the shard's correction of the wall clock, for callers that have borrowed the engine.
     correction_ms: Cell<i64>,
@@ -134,8 +139,10 @@ pub(crate) struct Ports {
     pub(crate) number: u8,
     pub(crate) mail: MailPort<Parcel>,
     pub(crate) claims: Claims,
-    /// The part of `requests_max` that the shards have borrowed.
-    pub(crate) lent_requests: Arc<AtomicUsize>,
+    /// The part of `requests_max` that the threads have claimed.
+    pub(crate) request_claims: Arc<AtomicUsize>,
+    /// Wakes the balancer of the connections.
+    pub(crate) balancer: Arc<tokio::sync::Notify>,
     pub(crate) pulses: Pulses,
     pub(crate) seats: Seats,
     pub(crate) founding: SharedFounding,
@@ -167,6 +174,8 @@ impl Shell {
         core.handle_clock(host, uptime);
         Rc::new(Self {
             pause_max: core.copies_config().pause_max(),
+            is_spare: core.is_spare(),
+            activity: Activity::new(ports.balancer, core.is_spare()),
             core: OwnCore::new(core, ports.seats, ports.number),
             number: ports.number,
             disk_queue: (disk.is_some() && config.shards > 1)
@@ -189,7 +198,12 @@ impl Shell {
             pulses: ports.pulses,
             standstill: RefCell::default(),
             deadlines: Deadlines::default(),
-            admission: Admission::new(config, ports.claims, ports.lent_requests, ports.rate_limits),
+            admission: Admission::new(
+                config,
+                ports.claims,
+                ports.request_claims,
+                ports.rate_limits,
+            ),
             first_sends: Rc::default(),
             connections_max: ports.connections_max,
             sessions: Rc::default(),
@@ -231,9 +245,10 @@ impl Shell {
         self.turn.notify();
         self.first_sends.allow();
         let now = self.clock.now().mono;
-        self.timing
-            .borrow_mut()
-            .begin(now, clock::thread_time_at(now));
+        let cpu = clock::thread_time_at(now);
+        self.timing.borrow_mut().begin(now, cpu);
+        self.activity.begin_turn(cpu);
+        self.admission.balance_requests();
         self.check_wall();
         self.notice_pause();
     }
@@ -370,6 +385,7 @@ impl Shell {
 
     pub(crate) fn end_loops(&self) {
         self.ending.open();
+        self.activity.wake();
         self.turn.notify();
         self.turned.notify();
         self.alarm.changed.notify();
@@ -385,6 +401,13 @@ impl Shell {
             slices.run(&self, MAIL, || self.take_mail(first));
             self.turned.notified().await;
             slices.pause(&self).await;
+        }
+    }
+
+    /// Handles the mail that shard 0 has sent to a spare thread before its start.
+    pub(crate) fn take_first_mail(&self) {
+        while let Some(parcel) = self.mail.try_recv() {
+            self.input(|core, now| core.handle_parcel(parcel, now));
         }
     }
 
@@ -513,11 +536,7 @@ impl Shell {
         self.mail.may_sleep();
         self.mails_taken.set(0);
         self.admission.balance();
-        // All shards offer the same memory, each to its shard and to other nodes.
-        let offer = self.admission.spare_bytes() / (2 * self.admission.buffers.shards);
-        self.core
-            .borrow_mut()
-            .offer_room(offer.min(OFFER_BYTES_MAX));
+        self.offer_room();
         self.admission.ready.end_turn(|| self.supply());
         if let Some(connections) = connections {
             connections.end_turn();
@@ -530,6 +549,13 @@ impl Shell {
         if !self.clock.is_read() {
             self.core.lend(self.clock.wall_reading());
         }
+    }
+
+    /// All threads offer the same memory, each to its engine and to other nodes.
+    fn offer_room(&self) {
+        let mut core = self.core.borrow_mut();
+        let offer = self.admission.spare_bytes() / (2 * usize::from(core.threads_running()));
+        core.offer_room(offer.min(OFFER_BYTES_MAX));
     }
 
     #[cold]
@@ -578,6 +604,8 @@ impl Shell {
         match (effect, self.connections()) {
             (Effect::Mail { to, parcel }, _) => self.post(to, parcel),
             (Effect::Disk(job), _) => self.begin_job(job),
+            // The shards learn the level by mail, and store it.
+            (Effect::Level(_), _) if self.is_spare => {}
             (Effect::Level(level), _) => self.store_level(level),
             (effect, Some(connections)) => connections.carry_out(effect),
             (_, None) => {}
@@ -619,16 +647,18 @@ impl Shell {
     /// that fires too early costs less than one that is changed in every turn.
     fn set_alarm(&self) {
         let core = self.core.borrow();
-        let is_watched = core.replica().has_partners();
+        let is_watched = core.replica().has_partners() && !self.is_spare;
         let was_watched = self.is_watched.replace(is_watched);
         if is_watched && !was_watched {
             // Pauses count from here on.
             self.clock.pause(self.read_clock());
         }
         // Regular turns show the engine whether it was paused, and show other threads that it runs.
-        let regular = self.last_turn() + self.reach_timeout;
-        let due = [core.poll_timeout(), self.deadlines.next()];
-        let mut due = due.into_iter().flatten().fold(regular, Duration::min);
+        let rests = self.is_spare && self.activity.is_resting();
+        let regular = (!rests).then(|| self.last_turn() + self.reach_timeout);
+        let Some(mut due) = earliest([regular, core.poll_timeout(), self.deadlines.next()]) else {
+            return;
+        };
         if self.admission.ready.has_peers() {
             due = due.max(self.alarm.rests_until.get());
         }

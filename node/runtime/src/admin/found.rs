@@ -17,7 +17,7 @@ pub(super) async fn post(State(node): State<Arc<Node>>) -> Result<&'static str, 
     let refusal = |why| Refusal(StatusCode::CONFLICT, format!("no ring was founded: {why}"));
     let is_held = |it: &ShardReport| it.lacks_second_host && it.copies.unserved > 0;
     if node.reports().await?.iter().any(is_held) {
-        node.run_all(|it| it.shell.input(Core::end_seconding))
+        node.run_shards(|it| it.shell.input(Core::end_seconding))
             .await?;
         return Ok("this node no longer waits for a second host\n");
     }

@@ -122,7 +122,7 @@ async fn keyspace(node: &Node) -> Result<String, NoAnswer> {
                 .sum()
         }))
     };
-    let shards = node.run_all(move |it| it.shell.look(count)).await?;
+    let shards = node.run_shards(move |it| it.shell.look(count)).await?;
     let line = |database: usize| {
         let Tally { values, expiring } = shards.iter().map(|it| it[database]).sum();
         (values > 0).then(|| format!("db{database}:keys={values},expires={expiring},avg_ttl=0\r\n"))

@@ -412,7 +412,7 @@ async fn call(
         if let Ok(answer) = timeout(PLACE_PAUSE, &mut answer).await {
             return Ok(answer?);
         }
-        if node.shards[0].len() < HTTP_CALLS_MAX {
+        if node.threads[0].len() < HTTP_CALLS_MAX {
             drop(turn);
             return Ok(answer.await?);
         }

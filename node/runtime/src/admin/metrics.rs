@@ -93,6 +93,8 @@ struct Figures {
     gauges: Vec<Figure<f64>>,
     latencies: Latencies,
     turn_lengths: Histogram,
+    /// The connections and the busy time of each running thread.
+    threads: Vec<(u64, Duration)>,
 }
 
 /// The name, the help, the unit and the value of a metric.
@@ -119,6 +121,7 @@ impl Figures {
             counters,
             gauges,
             latencies: latencies(reports),
+            threads: Vec::from_iter(reports.iter().map(|it| (it.api_open as u64, it.busy))),
             turn_lengths: reports
                 .iter()
                 .fold(Histogram::default(), |sum, it| sum.plus(&it.turn_lengths)),
@@ -139,6 +142,7 @@ impl Collector for Figures {
             metric.encode(encoder.encode_descriptor(name, help, unit.as_ref(), kind)?)?;
         }
         self.encode_latencies(&mut encoder)?;
+        self.encode_threads(&mut encoder)?;
         let (name, help) = ("cpu", "Processor time of the process");
         let metric = ConstCounter::new(cpu_time(ClockId::ProcessCPUTime).as_secs_f64());
         let kind = metric.metric_type();
@@ -151,6 +155,25 @@ impl Collector for Figures {
 }
 
 impl Figures {
+    fn encode_threads(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let threads = || (self.threads.iter().enumerate()).map(|(at, it)| ([("thread", at)], it));
+        let (name, help) = ("thread_connections", "Connections of clients on a thread");
+        let mut gauge = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        for (labels, (connections, _)) in threads() {
+            gauge.encode_family(&labels)?.encode_gauge(connections)?;
+        }
+        let (name, help) = (
+            "thread_busy",
+            "Processor time of a thread, without busy polling",
+        );
+        let (unit, kind) = (Some(&Unit::Seconds), MetricType::Counter);
+        let mut counter = encoder.encode_descriptor(name, help, unit, kind)?;
+        for (labels, (_, busy)) in threads() {
+            ConstCounter::new(busy.as_secs_f64()).encode(counter.encode_family(&labels)?)?;
+        }
+        Ok(())
+    }
+
     fn encode_latencies(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let (name, help) = (
             "request_duration",
@@ -259,7 +282,6 @@ fn of_node(node: &Node, reports: &[ShardReport]) -> Vec<Figure<f64>> {
     let seconds = || Some(Unit::Seconds);
     let bytes = Some(Unit::Bytes);
     let resident = u32::try_from(resident_bytes() / 1024).unwrap_or(u32::MAX);
-    let shards = u32::try_from(reports.len()).unwrap_or(u32::MAX);
     let (open, open_limit) = open_files();
     let doubt = total_doubt(reports.iter().map(|shard| &shard.doubt));
     let is_clock_wrong = reports
@@ -313,7 +335,18 @@ fn of_node(node: &Node, reports: &[ShardReport]) -> Vec<Figure<f64>> {
                 .map(|shard| shard.disk_wait.as_secs_f64())
                 .fold(0.0, f64::max),
         ),
-        ("cores", "Worker threads", None, f64::from(shards)),
+        (
+            "cores",
+            "Worker threads, with those that have not started",
+            None,
+            node.threads.len() as f64,
+        ),
+        (
+            "shards",
+            "Shards, whose threads are the first ones",
+            None,
+            node.shards as f64,
+        ),
         ("open_files", "Files and sockets open", None, open as f64),
         (
             "open_files_limit",
@@ -399,9 +432,10 @@ fn counters_of_copies() -> [Row; 11] {
 }
 
 #[rustfmt::skip]
-fn counters() -> [Row; 71] {
+fn counters() -> [Row; 72] {
     [
         ("api_connections", "Connections of clients accepted", None, |c| c.api.connections),
+        ("api_moved_connections", "Connections that have moved to another thread", None, |c| c.api.moves),
         ("resp_commands", "Commands of Redis clients", None, |c| c.api.commands),
         ("api_gets", "DHT API GETs received", None, |c| c.api.gets),
         ("api_hits", "DHT API GETs answered with a value", None, |c| c.api.hits),

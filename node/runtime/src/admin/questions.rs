@@ -117,7 +117,7 @@ async fn write_answer(
             sentinel::write(node, (*part, service), question.is_resp3, out).await;
         }
         &About::SlotSize(slot) => {
-            let shard = usize::from(slot.shard(u8::try_from(node.shards.len()).unwrap_or(1)));
+            let shard = usize::from(slot.shard(u8::try_from(node.shards).unwrap_or(1)));
             let tally = node.run(shard, move |it| it.shell.look(|shard| tally(shard, slot)));
             match tally.await? {
                 Some(tally) => reply::integer(out, tally.values.into()),

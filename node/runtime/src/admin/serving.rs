@@ -97,7 +97,7 @@ async fn look(node: &Node) -> Result<Sight, NoAnswer> {
     let judge = timeout(ADMIN_DEADLINE, node.cluster.aside.judge.lock()).await;
     let mut judge = judge.map_err(|_| NoAnswer::Late)?;
     let was_aside = node.cluster.aside.is_on();
-    let shards = node.run_all(move |it| it.shell.look(|shard| Sight::of(shard, was_aside)));
+    let shards = node.run_shards(move |it| it.shell.look(|shard| Sight::of(shard, was_aside)));
     let sight = Sight::of_node(&shards.await?);
     let is_aside = judge.is_aside(sight, clock::monotonic());
     let is_change = node

@@ -52,7 +52,11 @@ pub(super) struct NodeStatus {
     p2p_address: String,
     admin_address: String,
     #[serde(rename = "cores")]
+    threads: usize,
     shards: u8,
+    /// Present if the threads of the shards have limited the node in the last hour.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shards_advice: Option<String>,
     io_driver: &'static str,
     io_driver_reason: String,
     uptime_s: u64,
@@ -182,7 +186,9 @@ impl NodeStatus {
             api_address: config.api_address.to_string(),
             p2p_address: config.p2p_address.to_string(),
             admin_address: config.admin_address.to_string(),
+            threads: node.threads.len(),
             shards: config.shards,
+            shards_advice: shards_advice(node),
             io_driver: node.choice.driver.name(),
             io_driver_reason: node.choice.reason.clone(),
             uptime_s: clock::monotonic().as_secs(),
@@ -267,6 +273,17 @@ impl LogStatus {
             damage: None,
         }
     }
+}
+
+fn shards_advice(node: &Node) -> Option<String> {
+    let minutes = node.shard_limit_age()?.as_secs() / 60;
+    (minutes < 60).then(|| {
+        format!(
+            "The threads of all shards were busy with their keys alone {minutes} min ago, so more shards would help: \
+             set shards = {}",
+            (2 * node.shards).min(node.threads.len())
+        )
+    })
 }
 
 /// Tells the operator which ability the ring gets from `chordite upgrade`, if it lacks one.

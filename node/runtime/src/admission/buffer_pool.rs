@@ -1,5 +1,5 @@
-//! Divides `buffers_max` among the shards as they need it, because one connection may need more than
-//! an equal part. Each shard keeps a reserve, and may use the memory that no other shard has claimed.
+//! Divides `buffers_max` among the threads as they need it, because one connection may need more than
+//! an equal part. Each thread keeps a reserve, and may use the memory that no other thread has claimed.
 //! The HTTP servers claim their memory too.
 
 use std::cell::Cell;
@@ -62,9 +62,11 @@ pub(crate) struct BufferPool {
     claims: Claims,
     own_claim: Cell<usize>,
     node_max: Cell<usize>,
+    threads: usize,
     pub(crate) shards: usize,
-    /// `node_max` divided by `shards`.
+    /// `node_max` divided by `shards`. It is the same on all threads, so that a connection keeps its limits when it moves.
     equal_part: Cell<usize>,
+    reserve: Cell<usize>,
     /// The holder of the overdraft has the second reference.
     overdraft: Rc<()>,
     stall: Cell<Option<Stall>>,
@@ -85,13 +87,15 @@ pub(crate) struct Stall {
 }
 
 impl BufferPool {
-    pub(crate) fn new(claims: Claims, shards: u8, buffers_max: u64) -> Self {
+    pub(crate) fn new(claims: Claims, (threads, shards): (u8, u8), buffers_max: u64) -> Self {
         let pool = Self {
             share: Share::new(0),
             claims,
             own_claim: Cell::default(),
             node_max: Cell::default(),
+            threads: threads.into(),
             shards: shards.into(),
+            reserve: Cell::default(),
             equal_part: Cell::default(),
             overdraft: Rc::default(),
             stall: Cell::default(),
@@ -105,6 +109,7 @@ impl BufferPool {
         let bytes = usize::try_from(buffers_max).unwrap_or(usize::MAX);
         self.node_max.set(bytes);
         self.equal_part.set(bytes / self.shards);
+        self.reserve.set(bytes / self.threads / RESERVE_PART);
         self.balance();
     }
 
@@ -114,14 +119,14 @@ impl BufferPool {
 
     /// Tells the other shards how much this one uses, and takes the rest as its limit.
     pub(crate) fn balance(&self) {
-        let reserve = self.equal_part() / RESERVE_PART;
+        let reserve = self.reserve.get();
         let claim = self.share.taken().saturating_sub(reserve) / CLAIM_BYTES * CLAIM_BYTES;
         let change = claim.wrapping_sub(self.own_claim.replace(claim));
         if change != 0 {
             self.claims.0.all.fetch_add(change, Ordering::Relaxed);
         }
         let others = self.claims.0.all.load(Ordering::Relaxed) - claim;
-        let common = self.node_max.get() - reserve * self.shards;
+        let common = self.node_max.get() - reserve * self.threads;
         self.share.set_max(reserve + common.saturating_sub(others));
     }
 
@@ -137,7 +142,7 @@ impl BufferPool {
 
     /// The memory for the clients that wait. They leave a little, so that short pipelines keep their depth.
     pub(crate) fn supply(&self) -> usize {
-        self.share.free().saturating_sub(self.equal_part() / 16)
+        self.share.free().saturating_sub(self.reserve.get() / 2)
     }
 
     pub(crate) fn may_overdraw(&self) -> bool {
@@ -181,7 +186,7 @@ impl BufferPool {
     }
 }
 
-/// A shard's reserve is its equal part divided by this.
+/// The reserves of all threads are `buffers_max` divided by this.
 const RESERVE_PART: usize = 8;
 
 /// The time between two sweeps while half of the memory is in use.
@@ -198,7 +203,7 @@ mod tests {
     #[test]
     fn a_shard_may_use_all_but_the_reserves_of_the_others() {
         let claims = Claims::default();
-        let pools = [(); 2].map(|()| BufferPool::new(claims.clone(), 2, 16 << 20));
+        let pools = [(); 2].map(|()| BufferPool::new(claims.clone(), (2, 1), 16 << 20));
         let part = Part::of(&pools[0].share);
         for (held, free) in [(15, [0, 1]), (4, [11, 12]), (0, [15, 15])] {
             part.set(held << 20);
@@ -211,7 +216,7 @@ mod tests {
     fn the_memory_of_http_clients_counts_while_they_hold_it() {
         let claims = Claims::default();
         let claim = claims.claim(14 << 20);
-        let pool = BufferPool::new(claims.clone(), 1, 16 << 20);
+        let pool = BufferPool::new(claims.clone(), (1, 1), 16 << 20);
         assert!(pool.share.free() == 2 << 20 && !claims.leave_room(16 << 20));
         drop(claim);
         pool.balance();
@@ -220,7 +225,7 @@ mod tests {
 
     #[test]
     fn one_client_at_a_time_overdraws() {
-        let pool = BufferPool::new(Claims::default(), 1, 1000);
+        let pool = BufferPool::new(Claims::default(), (1, 1), 1000);
         let first = pool.overdraw();
         assert!(first.is_some() && pool.overdraw().is_none());
         drop(first);

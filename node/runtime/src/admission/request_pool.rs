@@ -1,6 +1,5 @@
-//! Divides `requests_max` among the shards. An equal part may be too small for one pipeline, so the shards then keep
-//! less, and borrow the rest while their clients wait. A larger part needs no loans: more requests on one shard
-//! would only make each of them wait longer.
+//! Divides `requests_max` among the threads as their clients need it, because all connections may be on one thread. Each
+//! thread keeps a reserve, and may use the requests that no other thread has claimed.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -9,124 +8,118 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::share::Share;
-use crate::limits::{API_IN_FLIGHT_MAX, REQUESTS_PER_SLICE};
+use crate::limits::REQUESTS_PER_SLICE;
 
-/// One shard's access to `requests_max`.
+/// One thread's access to `requests_max`.
 pub(crate) struct RequestPool {
-    /// The requests of this shard's clients. [`RequestPool::balance`] sets its limit.
+    /// The requests of this thread's clients. [`RequestPool::balance`] sets its limit.
     pub(crate) share: Rc<Share>,
-    shards: usize,
-    /// The part that this shard always has. It has room for a request of any size.
+    threads: usize,
+    /// The node's limit divided by the threads.
+    equal_part: Cell<usize>,
+    /// The part that this thread always has. It has room for a request of any size.
     reserve: Cell<usize>,
-    /// The rest of the node's limit.
+    /// The rest of the node's limit, beside the reserves of all threads.
     common: Cell<usize>,
-    loan: Cell<usize>,
-    /// The sum of the loans of all shards.
-    lent: Arc<AtomicUsize>,
+    own_claim: Cell<usize>,
+    /// The sum of the claims of all threads.
+    claims: Arc<AtomicUsize>,
 }
 
 impl RequestPool {
-    pub(crate) fn new(lent: Arc<AtomicUsize>, shards: u8, requests_max: usize) -> Self {
+    pub(crate) fn new(claims: Arc<AtomicUsize>, threads: u8, requests_max: usize) -> Self {
         let pool = Self {
             share: Share::new(0),
-            shards: shards.into(),
+            threads: threads.into(),
+            equal_part: Cell::default(),
             reserve: Cell::default(),
             common: Cell::default(),
-            loan: Cell::default(),
-            lent,
+            own_claim: Cell::default(),
+            claims,
         };
         pool.set_max(requests_max);
         pool
     }
 
     pub(crate) fn set_max(&self, requests_max: usize) {
-        let part = requests_max / self.shards;
-        let lacking = PART_WANTED.saturating_sub(part);
-        let common = lacking.min((requests_max - part) / 2);
-        let reserve = ((requests_max - common) / self.shards).max(REQUESTS_PER_SLICE);
+        let part = requests_max / self.threads;
+        let reserve = (part / RESERVE_PART).max(REQUESTS_PER_SLICE);
+        self.equal_part.set(part);
         self.reserve.set(reserve);
         self.common
-            .set(common.min(requests_max.saturating_sub(reserve * self.shards)));
-        self.share.set_max(reserve);
+            .set(requests_max.saturating_sub(reserve * self.threads));
+        self.balance(0);
     }
 
-    /// Borrows if clients wait, and otherwise gives back the part of the loan that is not in use.
+    /// Tells the other threads how many requests this one needs, and takes the rest as its limit. The requests that
+    /// clients are `waiting` with count up to an equal part, so that a thread which has more gives way.
     #[inline]
-    pub(crate) fn balance(&self, do_clients_wait: bool) {
-        let (reserve, common, old) = (self.reserve.get(), self.common.get(), self.loan.get());
-        if old == 0 && (common == 0 || !do_clients_wait) {
-            return;
+    pub(crate) fn balance(&self, waiting: usize) {
+        let (taken, reserve) = (self.share.taken(), self.reserve.get());
+        let needed = (taken + waiting).min(self.equal_part.get()).max(taken);
+        let claim = needed.saturating_sub(reserve);
+        let change = claim.wrapping_sub(self.own_claim.replace(claim));
+        if change != 0 {
+            self.claims.fetch_add(change, Relaxed);
         }
-        let used = self.share.taken().saturating_sub(reserve);
-        let mut allowed = 0;
-        let renew = |lent: usize| {
-            let room = common.saturating_sub(lent - old);
-            allowed = match do_clients_wait {
-                // Each borrower leaves some room, so that the loans of busy shards become equal.
-                true => room - room / LEFT_PART,
-                false => used.min(old).min(room),
-            };
-            // Requests in progress keep their part of the loan until they are answered.
-            self.loan.set(allowed.max(used.min(old)));
-            Some(lent - old + self.loan.get())
-        };
-        let _ = self.lent.fetch_update(Relaxed, Relaxed, renew);
-        self.share.set_max(reserve + allowed);
+        let others = self.claims.load(Relaxed) - claim;
+        self.share
+            .set_max(reserve + self.common.get().saturating_sub(others));
     }
 }
 
-/// The part from which on a shard needs no loan: two full pipelines.
-const PART_WANTED: usize = 2 * API_IN_FLIGHT_MAX;
-
-/// A borrower leaves the free room divided by this.
-const LEFT_PART: usize = 8;
+/// A thread's reserve is its equal part divided by this.
+const RESERVE_PART: usize = 8;
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::admission::share::Part;
 
-    /// Lets the first `busy` shards take all that they get, in each of many turns. Returns their last requests.
-    fn compete(shards: &[(RequestPool, Part)], busy: usize, requests_max: usize) -> Vec<usize> {
-        for _ in 0..1_000 {
-            for (number, (pool, part)) in shards.iter().enumerate() {
-                pool.balance(number < busy);
-                part.set(if number < busy { pool.share.max() } else { 0 });
-                let held = |(pool, part): &(RequestPool, Part)| part.held().max(pool.share.max());
-                assert!(shards.iter().map(held).sum::<usize>() <= requests_max);
+    /// Lets the first `busy` threads take all that they get, in each of many turns. Returns their last requests.
+    fn compete(threads: &[(RequestPool, Part)], busy: usize, requests_max: usize) -> Vec<usize> {
+        for _ in 0..10 {
+            for (number, (pool, part)) in threads.iter().enumerate() {
+                let waiting = if number < busy { requests_max } else { 0 };
+                pool.balance(waiting);
+                part.set(waiting.min(pool.share.max()));
+                pool.balance(waiting);
+                assert!(threads.iter().map(|it| it.1.held()).sum::<usize>() <= requests_max);
             }
         }
-        shards[..busy].iter().map(|(_, it)| it.held()).collect()
+        threads[..busy].iter().map(|(_, it)| it.held()).collect()
     }
 
-    fn shards(count: u8, requests_max: usize) -> Vec<(RequestPool, Part)> {
-        let lent = Arc::default();
-        let pools = (0..count).map(|_| RequestPool::new(Arc::clone(&lent), count, requests_max));
+    fn threads(count: u8, requests_max: usize) -> Vec<(RequestPool, Part)> {
+        let claims = Arc::default();
+        let pools = (0..count).map(|_| RequestPool::new(Arc::clone(&claims), count, requests_max));
         pools
             .map(|it| (Part::of(&it.share), it))
             .map(|(part, it)| (it, part))
             .collect()
     }
 
-    /// Regression: with 16 shards and a limit of 800, a lone pipeline had 50 requests in progress.
     #[test]
-    fn a_busy_shard_borrows_for_a_full_pipeline_and_shares_with_later_ones() {
-        let shards = shards(16, 800);
-        for busy in [1, 2, 16, 1] {
-            let held = compete(&shards, busy, 800);
-            let least = API_IN_FLIGHT_MAX / busy;
-            assert!(held.iter().all(|it| *it >= least.max(40)), "{held:?}");
+    fn a_lone_busy_thread_gets_all_but_the_reserves() {
+        for (count, requests_max, wanted) in [
+            (1, 64, 64),
+            (2, 1_600, 1_500),
+            (16, 800, 320),
+            (64, 32_768, 28_736),
+        ] {
+            let threads = threads(count, requests_max);
+            assert_eq!(compete(&threads, 1, requests_max), [wanted]);
         }
-        compete(&shards, 0, 800);
-        assert_eq!(shards[0].0.lent.load(Relaxed), 0);
     }
 
     #[test]
-    fn a_lone_shard_and_those_with_default_parts_need_no_loans() {
-        for (count, part) in [(1, 64), (1, 800), (16, 800), (64, 512)] {
-            let requests_max = usize::from(count) * part;
-            let shards = shards(count, requests_max);
-            assert_eq!(compete(&shards, 1, requests_max), [part]);
+    fn each_later_thread_gets_at_least_an_equal_part() {
+        let threads = threads(16, 12_800);
+        for busy in [1, 2, 16, 1] {
+            let held = compete(&threads, busy, 12_800);
+            assert!(held.iter().all(|it| *it >= 800), "{held:?}");
         }
+        compete(&threads, 0, 12_800);
+        assert_eq!(threads[0].0.claims.load(Relaxed), 0);
     }
 }

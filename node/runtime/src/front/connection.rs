@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use engine::request::Asker;
@@ -9,6 +10,7 @@ use engine::request::Asker;
 use super::batch::Slice;
 use super::connections::ApiConnections;
 use super::dht::Dht;
+use super::moves::Mobility;
 use super::ordered::{ApiQueue, Number};
 use super::resp::{self, Session};
 use super::ticket::{ApiTicket, Front};
@@ -44,7 +46,8 @@ pub(crate) struct ApiConnection {
     /// Ends the connection when a deadline passes.
     pub(crate) watchdog: Rc<Watchdog>,
     /// The rate limits of the client's address; `None` if none are configured.
-    client: Option<Client>,
+    pub(super) client: Option<Arc<Client>>,
+    pub(super) mobility: Mobility,
     pub(super) account: Account,
     received_bytes: Cell<usize>,
     /// Bytes of its open transaction.
@@ -75,6 +78,8 @@ pub(crate) struct ApiConnection {
     /// Whether the next request was already counted towards the rate limit of the client's address.
     is_paid: Cell<bool>,
     is_paused: Cell<bool>,
+    /// Whether the reader has stopped for a move.
+    pub(super) is_leaving: Cell<bool>,
     is_ended: Cell<bool>,
     pub(super) is_closed: Cell<bool>,
 }
@@ -103,13 +108,23 @@ pub(crate) enum Protocol {
     Resp(Box<RefCell<Session>>),
 }
 
+/// The state with which a connection begins on a thread.
+pub(super) struct Origin {
+    pub(super) protocol: Protocol,
+    pub(super) client: Option<Arc<Client>>,
+    pub(super) written: resp::written::Written,
+}
+
 impl ApiConnection {
     pub(super) fn new(
         shell: &Shell,
         place: u32,
         watchdog: Rc<Watchdog>,
-        client: Option<Client>,
-        protocol: Protocol,
+        Origin {
+            protocol,
+            client,
+            written,
+        }: Origin,
     ) -> Self {
         Self {
             place,
@@ -117,7 +132,8 @@ impl ApiConnection {
             chain: RefCell::default(),
             tls: RefCell::default(),
             queue: RefCell::default(),
-            written: Default::default(),
+            written,
+            mobility: Mobility::default(),
             writer: Notify::default(),
             watchdog,
             client,
@@ -139,6 +155,7 @@ impl ApiConnection {
             awaits_copies: Cell::default(),
             is_paid: Cell::default(),
             is_paused: Cell::new(false),
+            is_leaving: Cell::new(false),
             is_ended: Cell::new(false),
             is_closed: Cell::new(false),
         }
@@ -309,6 +326,23 @@ impl ApiConnection {
     fn buffer_bytes(&self) -> usize {
         let tls_bytes = self.tls_bytes.get().unwrap_or(0);
         self.received_bytes.get() + self.kept_bytes.get() + tls_bytes + self.sending_bytes.get()
+    }
+
+    /// Whether all requests are answered, and all answers are sent.
+    pub(super) fn is_quiet(&self) -> bool {
+        let queue = self.queue.borrow();
+        queue.in_flight() == 0
+            && !queue.has_output()
+            && self.sending_bytes.get() == 0
+            && !self.account.has_demands()
+    }
+
+    /// Lets the reader wait until the connection [is quiet](Self::is_quiet) or has ended.
+    pub(super) async fn quiet(&self) {
+        while !self.is_quiet() && !self.has_ended() {
+            self.is_paused.set(true);
+            self.account.reader.notified().await;
+        }
     }
 
     /// Wakes the reader if it has paused, and has room for many requests.

@@ -1,10 +1,13 @@
-//! All connections of a shard's clients, whatever protocol they speak.
+//! All connections of a thread's clients, whatever protocol they speak.
 
 use std::cell::{Cell, Ref, RefCell};
+use std::io;
+use std::net::{SocketAddr, TcpStream};
 use std::rc::Rc;
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
+use engine::core::Core;
 use engine::request::AHEAD_MAX;
 use files::config::Config;
 use monoio::time;
@@ -19,20 +22,20 @@ use storage::store::Eviction;
 
 use super::asks::Asks;
 use super::batch::Head;
-use super::connection::{ApiConnection, Protocol};
-use super::meter::Figures;
+use super::connection::{ApiConnection, Origin};
+use super::meter::{Figures, Meter};
+use super::moves::{Inboxes, Moves};
 use super::resp::Session;
 use super::resp::question::Question;
 use super::resp::script_cache::Scripts;
 use super::subscribers::Subscribers;
 use super::users::Users;
 use crate::admission::Admission;
-use crate::admission::rate_limits::Client;
 use crate::cluster::Cluster;
 use crate::count::bump;
 use crate::io::deadlines::Watchdog;
-use crate::io::descriptors::accepts_per_turn;
 use crate::io::notify::{Gate, Notify, race};
+use crate::io::socket::{self, Closer, Purpose, Reader, Writer};
 use crate::limits::{API_USER_TIMEOUT, REST_MIN, SHRINKS_PER_SWEEP};
 use crate::shell::Shell;
 
@@ -55,6 +58,7 @@ pub(crate) struct ApiConnections {
     /// If it is set, these clients have to use TLS.
     tls: RefCell<Option<ServerTls>>,
     pub(super) places: RefCell<Slab<Rc<ApiConnection>>>,
+    pub(super) moves: Moves,
     /// The number of places that were ever in use.
     span: Cell<usize>,
     /// The place at which the next search for an idle connection begins.
@@ -81,6 +85,8 @@ pub(crate) struct ApiConnections {
 #[derive(Default)]
 pub(crate) struct ApiCounts {
     pub(crate) connections: Cell<u64>,
+    /// Connections that have come from other threads.
+    pub(crate) moves: Cell<u64>,
     /// Commands of the Redis protocol.
     pub(crate) commands: Cell<u64>,
     /// GETs of the DHT API.
@@ -116,6 +122,7 @@ impl ApiConnections {
         tls: Option<ServerTls>,
         cluster: Arc<Cluster>,
         questions: flume::Sender<Question>,
+        inboxes: Inboxes,
     ) -> Self {
         Self {
             shell,
@@ -130,6 +137,7 @@ impl ApiConnections {
             users: RefCell::new(Users::of(config)),
             tls: RefCell::new(tls),
             places: RefCell::default(),
+            moves: Moves::new(inboxes),
             span: Cell::default(),
             next_look: Cell::default(),
             next_relief: Cell::default(),
@@ -161,16 +169,21 @@ impl ApiConnections {
         self.figures.set_slow(config.slowlog_after);
         self.splits_multi.set(config.splits_multi);
         self.memory_max.set(config.memory_max);
-        if let Some(trust) = tls.as_ref().and_then(ServerTls::trust)
-            && self.tls.borrow().as_ref().and_then(ServerTls::trust) != Some(trust)
+        let former = self.tls.replace(tls);
+        if self.tls.borrow().as_ref().and_then(ServerTls::trust)
+            != former.as_ref().and_then(ServerTls::trust)
         {
-            for (_, connection) in self.places.borrow().iter() {
-                if connection.speaks_resp() && !trust.accepts(&connection.chain.borrow()) {
-                    connection.end();
-                }
-            }
+            let places = self.places.borrow();
+            let distrusted = places.iter().filter(|(_, it)| self.distrusts(it));
+            distrusted.for_each(|(_, it)| it.end());
         }
-        self.tls.replace(tls);
+    }
+
+    /// Whether `client_ca` refuses the certificates of a Redis client.
+    pub(super) fn distrusts(&self, connection: &ApiConnection) -> bool {
+        let tls = self.tls.borrow();
+        let trust = tls.as_ref().and_then(ServerTls::trust);
+        connection.speaks_resp() && trust.is_some_and(|it| !it.accepts(&connection.chain.borrow()))
     }
 
     /// The certificate for clients that have to use TLS.
@@ -199,26 +212,41 @@ impl ApiConnections {
         self.places.borrow().get(place as usize).cloned()
     }
 
-    pub(crate) fn insert(
+    /// Registers the socket of a client with this thread's event loop.
+    pub(super) fn open_socket(
         &self,
-        watchdog: Rc<Watchdog>,
-        client: Option<Client>,
-        protocol: Protocol,
-    ) -> Rc<ApiConnection> {
+        stream: TcpStream,
+        from: SocketAddr,
+    ) -> Option<(Reader, Writer, Closer)> {
+        let opened = socket::open(stream, Purpose::Client, &self.shell.first_sends);
+        opened.inspect_err(|it| self.warn_of_socket(from, it)).ok()
+    }
+
+    pub(super) fn warn_of_socket(&self, from: SocketAddr, error: &io::Error) {
+        self.shell.warn("api open", |left_out| {
+            tracing::warn!(%from, %error, left_out, "cannot set up a client's connection");
+        });
+    }
+
+    /// The meter of a Redis client with this `name`, and with the number of its last `command`.
+    pub(super) fn meter(&self, from: SocketAddr, name: Vec<u8>, command: u8) -> Meter {
+        Meter {
+            figures: Rc::clone(&self.figures),
+            from,
+            name,
+            command,
+        }
+    }
+
+    pub(super) fn insert(&self, watchdog: Rc<Watchdog>, origin: Origin) -> Rc<ApiConnection> {
         let shell = &self.shell;
         let mut places = self.places.borrow_mut();
         let place = places.vacant_key() as u32;
-        let connection = Rc::new(ApiConnection::new(shell, place, watchdog, client, protocol));
+        let connection = Rc::new(ApiConnection::new(shell, place, watchdog, origin));
         places.insert(Rc::clone(&connection));
         self.span.update(|it| it.max(places.len()));
-        bump(&self.counts.connections, 1);
-        shell.connections_max.set_open(shell.number, places.len());
-        if places.len() > shell.connections_max.api / 2 {
-            // Silence in the kernel's queue counts. Otherwise a new client would wait there until
-            // all silent connections before it have had their time.
-            let silence = connection.watchdog.closer().silence();
-            connection.moved(connection.moved.get().saturating_sub(silence));
-        }
+        shell.connections_max.note_opened();
+        shell.note_clients(places.len());
         connection
     }
 
@@ -238,31 +266,50 @@ impl ApiConnections {
     /// connections to make room. If all clients are busy, new ones wait in the kernel's queue.
     pub(super) async fn close_idle(&self) {
         let shell = &self.shell;
-        let max = shell.connections_max.api;
-        let room = max - accepts_per_turn(max);
-        while shell.connections_max.awaits_files(self.open()) {
+        let limits = &shell.connections_max;
+        while limits.awaits_files() {
             time::sleep(ROOM_PAUSE).await;
         }
-        while self.open() > room {
-            let excess = self.open() - room;
-            let now = shell.now().mono;
-            let displace = |_: &usize| self.displace(now, &|it| !it.awaits_memory.get());
-            let displaced = (0..excess).take_while(displace).count();
+        while let excess @ 1.. = self.excess() {
+            let displaced = self.close_resting(excess);
+            if displaced < excess {
+                let running = shell.look(Core::threads_running);
+                self.moves.tell_crowding(shell.number, running);
+            }
             shell.warn("connections", |left_out| {
                 tracing::warn!(
-                    max,
+                    max = limits.api,
                     left_out,
-                    "a shard has all the connections that the limit of open files allows, so idle ones are closed and new ones wait"
+                    "the node has all the connections that the limit of open files allows, so idle ones are closed and new ones wait"
                 );
             });
             let left = self.open() - displaced;
             let ended = async {
-                while self.open() > left.min(room) {
+                while self.open() > left || self.excess() > 0 {
                     self.closed.notified().await;
                 }
             };
             let _ = race(ended, time::sleep(ROOM_PAUSE)).await;
         }
+    }
+
+    /// Closes idle connections for a shard that has too few of them itself. All threads do so at once, each by its share.
+    pub(super) fn close_own_part(&self) {
+        let all = self.shell.connections_max.open().max(1);
+        self.close_resting((self.excess() * self.open()).div_ceil(all));
+    }
+
+    /// The connections that the node has to close before it accepts further ones.
+    fn excess(&self) -> usize {
+        let limits = &self.shell.connections_max;
+        (limits.open() + limits.accepted_at_once()).saturating_sub(limits.api)
+    }
+
+    /// Closes up to `count` idle connections, and returns their number.
+    fn close_resting(&self, count: usize) -> usize {
+        let now = self.shell.now().mono;
+        let displace = |_: &usize| self.displace(now, &|it| !it.awaits_memory.get());
+        (0..count).take_while(displace).count()
     }
 
     /// Takes the buffers of the connections that have been idle `since` that time, and closes subscribers that
@@ -414,11 +461,11 @@ impl ApiConnections {
 
     pub(super) fn release(&self, connection: &ApiConnection) {
         if connection.is_closed.get() && connection.queue.borrow().in_flight() == 0 {
-            self.places
-                .borrow_mut()
-                .try_remove(connection.place as usize);
-            let shell = &self.shell;
-            shell.connections_max.set_open(shell.number, self.open());
+            let removed = (self.places.borrow_mut()).try_remove(connection.place as usize);
+            if removed.is_some() {
+                self.shell.connections_max.note_closed();
+                self.shell.note_clients(self.open());
+            }
             self.closed.notify();
         }
     }

@@ -55,7 +55,7 @@ use super::users::{Role, Users};
 use crate::limits::SLICE_WORK;
 pub(super) use pubsub::unsubscribe_all;
 pub(crate) use server::REDIS_VERSION;
-pub(crate) use session::Session;
+pub(crate) use session::{MovedSession, Session};
 
 /// The end of a command without a regular answer.
 enum Stop {

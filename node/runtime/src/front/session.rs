@@ -1,15 +1,16 @@
-//! A client's connection from accept to close: a reader task, a writer task and their deadlines.
+//! A client's connection from accept to close or [move](super::moves): a reader task, a writer task and their deadlines.
 //! `dht` and `resp` serve the requests, and `ordered` keeps the answers in order.
 
 use std::cell::RefCell;
 use std::net::{SocketAddr, TcpStream};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use monoio::time;
+use tokio::sync::oneshot;
 
-use super::connection::{ApiConnection, Protocol, Served};
+use super::connection::{ApiConnection, Origin, Protocol, Served};
 use super::connections::ApiConnections;
-use super::meter::Meter;
 use super::ordered::Next;
 use super::resp;
 use super::stream::{self, Failure, Incoming, Outgoing, SESSION_BYTES};
@@ -19,10 +20,10 @@ use crate::admission::ready_queue::Want;
 use crate::count::bump;
 use crate::io::deadlines::Watchdog;
 use crate::io::listen::Acceptor;
-use crate::io::notify::{Gate, Notify, race};
+use crate::io::notify::{Gate, race};
 use crate::io::receive_buffer::ReceiveBuffer;
 use crate::io::socket;
-use crate::io::socket::{Interrupt, Purpose, Reader, Writer};
+use crate::io::socket::{Interrupt, Reader, Writer};
 use crate::limits::{
     BACKLOG_PAUSE, BYTES_PER_WORK, FRAME_DEADLINE, HANDSHAKE_DEADLINE, LINGER_DEADLINE,
     OUTPUT_BYTES_KEPT, PIPELINE_WAIT, RECEIVE_BYTES_MIN, WORK_PER_LOOK, time_earned,
@@ -70,7 +71,7 @@ impl Acceptor for Door {
     }
 
     fn connections_max(&self) -> usize {
-        self.connections.shell.connections_max.api
+        self.connections.shell.connections_max.of_acceptor()
     }
 
     async fn make_room(&self) {
@@ -100,22 +101,30 @@ impl Acceptor for Door {
                 Protocol::Resp(Box::new(RefCell::new(session)))
             }
         };
-        match socket::open(stream, Purpose::Client, &shell.first_sends) {
-            Ok((reader, writer, closer)) => {
-                let connection = connections.insert(Watchdog::new(closer), client, protocol);
-                connection.queue.borrow_mut().meter = connection.speaks_resp().then(|| Meter {
-                    figures: Rc::clone(&connections.figures),
-                    from,
-                    name: Vec::new(),
-                    command: u8::MAX,
-                });
-                let connections = Rc::clone(connections);
-                shell.spawn(live(connections, connection, from, (reader, writer)));
-            }
-            Err(error) => shell.warn("api open", |left_out| {
-                tracing::warn!(%from, %error, left_out, "cannot set up a client's connection");
-            }),
+        let Some((reader, writer, closer)) = connections.open_socket(stream, from) else {
+            return;
+        };
+        let origin = Origin {
+            protocol,
+            client: client.map(Arc::new),
+            written: Default::default(),
+        };
+        let connection = connections.insert(Watchdog::new(closer), origin);
+        bump(&connections.counts.connections, 1);
+        if shell.connections_max.open() > shell.connections_max.api / 2 {
+            // Silence in the kernel's queue counts. Otherwise a new client would wait there until
+            // all silent connections before it have had their time.
+            let silence = connection.watchdog.closer().silence();
+            connection.moved(connection.moved.get().saturating_sub(silence));
         }
+        connection.queue.borrow_mut().meter =
+            (connection.speaks_resp()).then(|| connections.meter(from, Vec::new(), u8::MAX));
+        shell.spawn(begin(
+            Rc::clone(connections),
+            connection,
+            from,
+            (reader, writer),
+        ));
     }
 }
 
@@ -127,35 +136,84 @@ enum End {
     Violation,
     /// A message was not completed in time, the socket failed, or this node ended the connection.
     Broken,
+    /// Nothing is in progress, and the connection goes on in the thread with this number.
+    Moving(u8),
+}
+
+async fn begin(
+    connections: Rc<ApiConnections>,
+    connection: Rc<ApiConnection>,
+    from: SocketAddr,
+    socket: (Reader, Writer),
+) {
+    match open(&connections, &connection, from, socket).await {
+        Some(streams) => {
+            live(
+                connections,
+                connection,
+                from,
+                streams,
+                ReceiveBuffer::default(),
+            )
+            .await
+        }
+        None => {
+            connection.watchdog.closer().end();
+            connections.close(&connection);
+        }
+    }
+}
+
+/// Goes on with a connection that has come from another thread, perhaps with a part of a request.
+pub(super) async fn resume(
+    connections: Rc<ApiConnections>,
+    connection: Rc<ApiConnection>,
+    from: SocketAddr,
+    (reader, writer): (Incoming, Outgoing),
+    buffer: ReceiveBuffer,
+) {
+    reader.tls_bytes().inspect(|it| connection.set_tls(*it));
+    connection.set_received(buffer.capacity());
+    let unread = buffer.unread().len() + usize::from(reader.is_partial());
+    watch_frame(&connections.shell, &connection, unread, unread);
+    live(connections, connection, from, (reader, writer), buffer).await;
 }
 
 async fn live(
     connections: Rc<ApiConnections>,
     connection: Rc<ApiConnection>,
     from: SocketAddr,
-    socket: (Reader, Writer),
+    (mut reader, writer): (Incoming, Outgoing),
+    mut buffer: ReceiveBuffer,
 ) {
     let shell = &connections.shell;
-    let Some((mut reader, writer)) = open(&connections, &connection, from, socket).await else {
-        connection.watchdog.closer().end();
-        return connections.close(&connection);
-    };
-    let written = Rc::new(Notify::default());
+    let (hand_back, written) = oneshot::channel();
     shell.spawn(write_answers(
         Rc::clone(shell),
         Rc::clone(&connection),
         (writer, from),
-        Rc::clone(&written),
+        hand_back,
     ));
-    let mut buffer = ReceiveBuffer::default();
     let end = read_requests(&connections, &connection, (&mut reader, from), &mut buffer).await;
     connection.watchdog.disarm();
+    if let End::Moving(to) = end {
+        connection.is_leaving.set(true);
+        connection.writer.notify();
+        match written.await {
+            Ok(writer) => connections.send_away(to, (&connection, from), (reader, writer), buffer),
+            // This node has ended the connection meanwhile.
+            Err(_) => connections.close(&connection),
+        }
+        drop(connection);
+        return shell.admission.buffers.balance();
+    }
     connection.end_command();
     // The requests in progress may keep the connection for seconds.
     buffer.consume(buffer.unread().len());
     release_buffers(&connection, &mut reader, &mut buffer);
     match end {
         End::Finished | End::Violation => connection.queue.borrow_mut().finish(),
+        End::Moving(_) => unreachable!("the connection has left"),
         End::Broken => {
             connection.queue.borrow_mut().abandon();
             // After an error of TLS the socket would still wait for the client to read.
@@ -164,7 +222,7 @@ async fn live(
     }
     connection.writer.notify();
     connection.account.wake();
-    written.notified().await;
+    let _ = written.await;
     resp::unsubscribe_all(&connections, &connection);
     if end == End::Violation {
         bump(&connections.counts.violations, 1);
@@ -243,13 +301,18 @@ async fn open(
 
 async fn read_requests(
     connections: &Rc<ApiConnections>,
-    connection: &ApiConnection,
+    connection: &Rc<ApiConnection>,
     (reader, from): (&mut Incoming, SocketAddr),
     buffer: &mut ReceiveBuffer,
 ) -> End {
     let shell = &connections.shell;
     let account = &connection.account;
     loop {
+        if connection.must_move()
+            && let Some(to) = Box::pin(connections.prepare_move(connection, buffer)).await
+        {
+            return End::Moving(to);
+        }
         connection.is_receiving.set(true);
         if buffer.growth() >= shell.admission.spare_bytes() {
             release_buffers(connection, reader, buffer);
@@ -264,9 +327,10 @@ async fn read_requests(
             }
             connection.set_received(buffer.next_capacity());
         }
-        let has_spare = buffer.has_spare() || reader.has_spare();
+        // An idle connection has to leave a spare thread, so that the thread can rest.
+        let may_stop = buffer.has_spare() || reader.has_spare() || shell.is_spare;
         let result = reader
-            .receive(buffer, has_spare.then_some(&connection.interrupt))
+            .receive(buffer, may_stop.then_some(&connection.interrupt))
             .await;
         connection.is_receiving.set(false);
         match result {
@@ -275,6 +339,7 @@ async fn read_requests(
             Ok(count) => {
                 let now = shell.now().mono;
                 connection.received(count, now);
+                connections.moves.note_work(connection, count);
                 // Others wait for the overdraft, so its holder gets no more time.
                 let watchdog = &connection.watchdog;
                 if watchdog.is_armed() && !account.has_overdraft() && connection.is_logged_in() {
@@ -416,11 +481,12 @@ fn watch_frame(shell: &Shell, connection: &ApiConnection, unread: usize, receive
     }
 }
 
+/// Sends the answers until the connection ends. If it moves instead, `hand_back` gets the writer.
 async fn write_answers(
     shell: Rc<Shell>,
     connection: Rc<ApiConnection>,
     (mut writer, from): (Outgoing, SocketAddr),
-    written: Rc<Notify>,
+    hand_back: oneshot::Sender<Outgoing>,
 ) {
     let mut buffer = Vec::new();
     loop {
@@ -443,6 +509,7 @@ async fn write_answers(
             shell.spend(1 + buffer.len() / BYTES_PER_WORK);
         }
         match next {
+            Next::Wait if connection.is_leaving.get() => return drop(hand_back.send(writer)),
             Next::Wait => {
                 if connection.is_shrunk() {
                     buffer = Vec::new();
@@ -478,7 +545,6 @@ async fn write_answers(
             }
         }
     }
-    written.notify();
 }
 
 /// Closes the sending side and reads on for a moment. A socket that is closed with unread bytes

@@ -2,12 +2,13 @@
 
 use std::cell::RefCell;
 use std::io;
+use std::net::TcpStream;
 use std::rc::{Rc, Weak};
 
 use proto::server_tls::{ServerTls, Session, SessionError};
 
 use crate::io::receive_buffer::ReceiveBuffer;
-use crate::io::socket::{Interrupt, Reader, Writer};
+use crate::io::socket::{self, Interrupt, Reader, Writer};
 
 /// The direction from a client to the node.
 pub(super) struct Incoming {
@@ -22,6 +23,14 @@ pub(super) struct Decryption {
     /// Decrypted bytes for which the caller had no room yet.
     plaintext: Vec<u8>,
     /// Whether the last bytes were only a part of a TLS record.
+    is_partial: bool,
+}
+
+/// A [`Decryption`] on its way to another thread.
+pub(super) struct MovedTls {
+    session: Session,
+    received: ReceiveBuffer,
+    plaintext: Vec<u8>,
     is_partial: bool,
 }
 
@@ -52,6 +61,33 @@ pub(super) fn open(
         tls: session,
     };
     (incoming, outgoing)
+}
+
+/// Takes a connection off this thread, and leaves it open.
+pub(super) fn detach(
+    incoming: Incoming,
+    outgoing: Outgoing,
+) -> io::Result<(TcpStream, Option<MovedTls>)> {
+    drop(outgoing.tls);
+    let tls = incoming.tls.map(|tls| MovedTls {
+        session: (Rc::into_inner(tls.session).map(RefCell::into_inner))
+            .expect("only the two directions keep the session"),
+        received: tls.received,
+        plaintext: tls.plaintext,
+        is_partial: tls.is_partial,
+    });
+    Ok((socket::detach(incoming.socket, outgoing.socket)?, tls))
+}
+
+impl MovedTls {
+    pub(super) fn unpack(self) -> Decryption {
+        Decryption {
+            session: Rc::new(RefCell::new(self.session)),
+            received: self.received,
+            plaintext: self.plaintext,
+            is_partial: self.is_partial,
+        }
+    }
 }
 
 /// Carries out the TLS handshake with a client. Each step of it is costly, and waits for its

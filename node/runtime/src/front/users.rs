@@ -1,17 +1,17 @@
 //! Checks the passwords of clients of the Redis protocol.
 
 use std::net::IpAddr;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use files::config::Config;
 pub(super) use files::config::users::{DEFAULT_USER, Role, User};
 use proto::id::Id;
 
-pub(super) struct Users(Vec<Rc<User>>);
+pub(super) struct Users(Vec<Arc<User>>);
 
 impl Users {
     pub(super) fn of(config: &Config) -> Self {
-        Self(config.requirepass.iter().cloned().map(Rc::new).collect())
+        Self(config.requirepass.iter().cloned().map(Arc::new).collect())
     }
 
     /// Whether no password is set.
@@ -32,7 +32,7 @@ impl Users {
     }
 
     /// The user with this name, if the password is right.
-    pub(super) fn log_in(&self, name: &[u8], password: &[u8]) -> Option<Rc<User>> {
+    pub(super) fn log_in(&self, name: &[u8], password: &[u8]) -> Option<Arc<User>> {
         self.find(name, Id::digest(&[password])).cloned()
     }
 
@@ -42,7 +42,7 @@ impl Users {
         user.map(|it| it.role).or(self.initial_role(is_local))
     }
 
-    fn find(&self, name: &[u8], password: Id) -> Option<&Rc<User>> {
+    fn find(&self, name: &[u8], password: Id) -> Option<&Arc<User>> {
         let mut users = self.0.iter();
         users.find(|user| user.name.as_bytes() == name && user.password == password)
     }
@@ -65,7 +65,7 @@ mod tests {
             [true, false].map(|it| users.initial_role(it)),
             [Some(Role::Admin), None]
         );
-        users.0.push(Rc::new(User {
+        users.0.push(Arc::new(User {
             name: "ann".into(),
             role: Role::Read,
             password: Id::digest(&[b"secret"]),

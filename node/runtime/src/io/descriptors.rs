@@ -1,6 +1,7 @@
 //! Divides the file descriptors of the process. The log, the links to peers and the admin server
 //! have a reserve that clients cannot use. The limit of open files decides how many connections
-//! there may be. The HTTP port borrows the files that the clients of the shards do not use.
+//! there may be. The clients of all threads share one limit, because their connections move.
+//! The HTTP port borrows the files that they do not use.
 
 use std::io;
 use std::sync::Arc;
@@ -17,21 +18,24 @@ use crate::limits::{
 
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectionsMax {
-    /// Connections of DHT API clients.
+    /// Connections of the clients of Redis and of the DHT API, on all threads together.
     pub(crate) api: usize,
-    /// Accepted links, of peers and native clients.
+    /// Accepted links of each shard, of peers and native clients.
     pub(crate) accepted: usize,
+    /// Dialled links of each thread.
     pub(crate) dialled: usize,
+    /// The threads for which there are files.
+    pub(crate) threads: u8,
+    shards: usize,
     files: Arc<ClientFiles>,
 }
 
 /// The use of the files for clients, which all threads share.
 #[derive(Debug)]
 struct ClientFiles {
-    /// The connections for which each shard has files. Each takes two.
+    /// The connections for which the node has files. Each takes two.
     places: usize,
-    /// The connections of each shard.
-    open: Vec<AtomicUsize>,
+    open: AtomicUsize,
     /// The files that the HTTP port has borrowed.
     lent: AtomicUsize,
 }
@@ -43,45 +47,66 @@ pub(crate) fn accepts_per_turn(max: usize) -> usize {
 }
 
 impl ConnectionsMax {
-    /// The limits for each of `shards` shards if the process may open `limit` files.
-    pub(crate) fn of(limit: usize, shards: usize) -> Self {
-        let reserve = FILES_OF_PROCESS + shards * (FILES_OF_SHARD + DISK_FILES_MAX);
-        let each = limit.saturating_sub(reserve) / shards;
-        let part = |percent: usize, files: usize| each.saturating_mul(percent) / 100 / files;
+    /// The limits if the process may open `limit` files. Spare threads get at most an eighth of them.
+    pub(crate) fn of(limit: usize, threads: u8, shards: u8) -> Self {
+        let spares = usize::from(threads - shards).min(limit / 8 / FILES_OF_SPARE_THREAD);
+        let (shards, threads) = (usize::from(shards), usize::from(shards) + spares);
+        let reserve = FILES_OF_PROCESS
+            + shards * (FILES_OF_SHARD + DISK_FILES_MAX)
+            + spares * FILES_OF_SPARE_THREAD;
+        let quarter = limit.saturating_sub(reserve) / 4;
         Self {
-            api: part(50, 2).clamp(CONNECTIONS_MIN, API_CONNECTIONS_MAX),
-            accepted: part(25, 2).clamp(CONNECTIONS_MIN, LINKS_MAX),
-            dialled: part(25, 4).clamp(DIALLED_MIN, LINKS_MAX),
+            api: quarter.clamp(CONNECTIONS_MIN * shards, API_CONNECTIONS_MAX * threads),
+            accepted: (quarter / 2 / shards).clamp(CONNECTIONS_MIN, LINKS_MAX),
+            dialled: (quarter / 4 / threads).clamp(DIALLED_MIN, LINKS_MAX),
+            threads: threads as u8,
+            shards,
             files: Arc::new(ClientFiles {
-                places: part(50, 2),
-                open: (0..shards).map(|_| AtomicUsize::new(0)).collect(),
+                places: quarter,
+                open: AtomicUsize::new(0),
                 lent: AtomicUsize::new(0),
             }),
         }
     }
 
-    pub(crate) fn set_open(&self, shard: u8, connections: usize) {
-        self.files.open[usize::from(shard)].store(connections, Relaxed);
+    /// The connections of all threads.
+    pub(crate) fn open(&self) -> usize {
+        self.files.open.load(Relaxed)
     }
 
-    /// The files that the HTTP port may borrow, and those beyond which a shard has to wait. The gap lets the port
+    pub(crate) fn note_opened(&self) {
+        self.files.open.fetch_add(1, Relaxed);
+    }
+
+    pub(crate) fn note_closed(&self) {
+        self.files.open.fetch_sub(1, Relaxed);
+    }
+
+    /// The part of [`ConnectionsMax::api`] by which one shard paces its accepts.
+    pub(crate) const fn of_acceptor(&self) -> usize {
+        self.api / self.shards
+    }
+
+    /// The connections that all shards may accept in one turn each. As many places are kept free.
+    pub(crate) fn accepted_at_once(&self) -> usize {
+        accepts_per_turn(self.of_acceptor()) * self.shards
+    }
+
+    /// The files that the HTTP port may borrow, and those beyond which the shards have to wait. The gap lets the port
     /// give files back with notice to its clients.
     pub(crate) fn lendable(&self) -> [usize; 2] {
-        let ClientFiles { places, open, .. } = &*self.files;
-        let most = open.iter().map(|it| it.load(Relaxed)).max().unwrap_or(0);
-        let unused = |turns| places.saturating_sub(most + turns * accepts_per_turn(self.api));
-        [2, 1].map(|turns| unused(turns) * 2 * open.len())
+        let used = |turns| self.open() + turns * self.accepted_at_once();
+        [2, 1].map(|turns| self.files.places.saturating_sub(used(turns)) * 2)
     }
 
     pub(crate) fn set_lent(&self, files: usize) {
         self.files.lent.store(files, Relaxed);
     }
 
-    /// Whether a shard with `open` connections has to wait for the HTTP port before it accepts further ones.
-    pub(crate) fn awaits_files(&self, open: usize) -> bool {
-        let lent = self.files.lent.load(Relaxed);
-        let lent = lent.div_ceil(2 * self.files.open.len());
-        lent > 0 && open + lent + accepts_per_turn(self.api) > self.files.places
+    /// Whether the shards have to wait for the HTTP port before they accept further connections.
+    pub(crate) fn awaits_files(&self) -> bool {
+        let lent = self.files.lent.load(Relaxed).div_ceil(2);
+        lent > 0 && self.open() + lent + self.accepted_at_once() > self.files.places
     }
 
     /// The accepted links from which on further native clients would take the places for new links of peers.
@@ -90,7 +115,7 @@ impl ConnectionsMax {
         (self.accepted - 2 * accepts_per_turn(self.accepted)).max(CONNECTIONS_MIN)
     }
 
-    /// Raises the limit of open files as far as possible and divides it between the shards. The
+    /// Raises the limit of open files as far as possible and divides it between the threads. The
     /// usual soft limit of 1,024 exists for programs that use `select`, which this one does not.
     ///
     /// Fails if the shards alone would use up the limit, because the node could then serve no client.
@@ -113,15 +138,16 @@ impl ConnectionsMax {
                  (ulimit -Hn, or LimitNOFILE= of the service), or lower shards"
             )));
         }
-        let max = Self::of(files, shards);
-        if max.api < API_CONNECTIONS_MAX.min(CONNECTIONS_TOLD) {
-            let (clients, links) = (max.api * shards, max.accepted * shards);
+        let max = Self::of(files, config.threads, config.shards);
+        if max.of_acceptor() < CONNECTIONS_TOLD || max.threads < config.threads {
+            let (clients, links) = (max.api, max.accepted * shards);
             tracing::warn!(
                 files,
+                threads = max.threads,
                 clients,
                 links,
                 peers = max.dialled,
-                "the limit of open files (ulimit -n) allows only so many clients and links, and each shard dials only so many peers: raise it, or LimitNOFILE= of the service"
+                "the limit of open files (ulimit -n) allows only so many threads, clients and links, and each thread dials only so many peers: raise it, or LimitNOFILE= of the service"
             );
         }
         Ok(max)
@@ -153,6 +179,9 @@ const FILES_OF_PROCESS: usize = 2 * HTTP_PLACES_RESERVED + 64;
 /// A shard's ring or epoll instance, wakers, timers, listeners, and connections that are closing.
 const FILES_OF_SHARD: usize = 48;
 
+/// The event loop and the timers of a spare thread, and its links in a small ring.
+const FILES_OF_SPARE_THREAD: usize = 24;
+
 /// Links to peers that a shard may have in any case.
 const DIALLED_MIN: usize = 16;
 
@@ -173,9 +202,9 @@ mod tests {
             .lines()
             .find_map(|it| it.strip_prefix("LimitNOFILE="))
             .unwrap();
-        let max = ConnectionsMax::of(limit.parse().unwrap(), proto::limits::SHARDS_MAX);
+        let max = ConnectionsMax::of(limit.parse().unwrap(), 64, 64);
         assert!(
-            max.dialled >= 1_000 && max.api >= CONNECTIONS_TOLD,
+            max.dialled >= 1_000 && max.of_acceptor() >= CONNECTIONS_TOLD,
             "{max:?}"
         );
     }
@@ -183,34 +212,46 @@ mod tests {
     #[test]
     fn the_http_port_borrows_only_files_that_are_unused() {
         for shards in [1, 2, 4] {
-            let max = ConnectionsMax::of(1024, shards);
+            let max = ConnectionsMax::of(1024, shards, shards);
             assert!(max.lendable()[0] >= 100, "{shards}: {max:?}");
-            assert!(!max.awaits_files(max.api));
             max.set_lent(max.lendable()[0]);
-            let waits_at = (0..max.api).find(|open| max.awaits_files(*open)).unwrap();
-            assert!(waits_at > max.api / 5);
-            max.set_open(0, waits_at);
+            while !max.awaits_files() {
+                max.note_opened();
+            }
+            assert!(max.open() > max.api / 5);
             max.set_lent(max.lendable()[1]);
-            assert!(!max.awaits_files(waits_at));
-            max.set_open(0, max.api);
+            assert!(!max.awaits_files());
+            (max.open()..max.api).for_each(|_| max.note_opened());
             assert_eq!(max.lendable(), [0, 0]);
         }
     }
 
     #[test]
     fn connections_follow_the_limit_and_leave_the_reserve() {
-        for (limit, shards) in [(1024, 1), (1024, 2), (4096, 2), (1 << 20, 64)] {
-            let max = ConnectionsMax::of(limit, shards);
-            let files = shards * (2 * max.api + 2 * max.accepted + 4 * max.dialled);
+        for (limit, threads, shards) in [(1024, 1, 1), (1024, 2, 2), (4096, 8, 2), (1 << 20, 64, 8)]
+        {
+            let max = ConnectionsMax::of(limit, threads, shards);
+            assert_eq!(max.threads, threads);
+            let (threads, shards) = (usize::from(threads), usize::from(shards));
+            let files = 2 * max.api + 2 * max.accepted * shards + 4 * max.dialled * threads;
             let reserve = FILES_OF_PROCESS + shards * (FILES_OF_SHARD + DISK_FILES_MAX);
             assert!(files + reserve <= limit, "{limit} {shards}: {max:?}");
-            assert!(max.api >= 64, "{limit} {shards}: {max:?}");
+            assert!(max.api >= 64 * shards, "{limit} {shards}: {max:?}");
         }
-        let unlimited = ConnectionsMax::of(usize::MAX, 2);
+        let unlimited = ConnectionsMax::of(usize::MAX, 8, 2);
         assert_eq!(
             (unlimited.api, unlimited.accepted),
-            (API_CONNECTIONS_MAX, LINKS_MAX)
+            (8 * API_CONNECTIONS_MAX, LINKS_MAX)
         );
-        assert_eq!(ConnectionsMax::of(64, 1).api, CONNECTIONS_MIN);
+        assert_eq!(ConnectionsMax::of(64, 1, 1).api, CONNECTIONS_MIN);
+    }
+
+    #[test]
+    fn spare_threads_leave_most_files_to_the_clients() {
+        let [few, many] = [2, 64].map(|threads| ConnectionsMax::of(1024, threads, 2));
+        assert!(
+            many.threads == 7 && many.api >= few.api * 3 / 4,
+            "{few:?} {many:?}"
+        );
     }
 }

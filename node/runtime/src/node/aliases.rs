@@ -69,7 +69,7 @@ fn follow(node: &Weak<Node>) -> Option<()> {
         // A reload puts the configured names back, so each round tells the ring again.
         has_told |= names != config.bootstrapper;
         if has_told {
-            node.upgrade()?.shards[0]
+            node.upgrade()?.threads[0]
                 .send(Call::Bootstrappers(names))
                 .ok()?;
         }

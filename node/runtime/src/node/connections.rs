@@ -1,4 +1,4 @@
-//! All connections of one shard: clients, links, and the callers in the admin thread.
+//! All connections of one thread: clients, links, and the callers in the admin thread.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -18,6 +18,7 @@ use crate::aside::Lookout;
 use crate::cluster::Cluster;
 use crate::front::Answered;
 use crate::front::connections::ApiConnections;
+use crate::front::moves::Inboxes;
 use crate::front::resp::question::Question;
 use crate::front::ticket::Front;
 use crate::link::Links;
@@ -44,11 +45,11 @@ impl Connections {
         Current { config, identity }: &Current,
         cluster: Arc<Cluster>,
         questions: flume::Sender<Question>,
-        homes: Homes,
+        (homes, inboxes): (Homes, Inboxes),
     ) -> Rc<Self> {
         let links = Links::new(Rc::clone(shell), Arc::clone(&identity.links), config, homes);
         let tls = client_tls(identity);
-        let api = ApiConnections::new(Rc::clone(shell), config, tls, cluster, questions);
+        let api = ApiConnections::new(Rc::clone(shell), config, tls, cluster, questions, inboxes);
         let connections = Rc::new(Self {
             shell: Rc::clone(shell),
             api: Rc::new(api),

@@ -142,8 +142,11 @@ impl Health {
     }
 }
 
+/// The figures of one thread. A spare one has no memory for records, and no log.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ShardReport {
+    /// The processor time of the thread.
+    pub(crate) busy: Duration,
     /// Whether the node is a member of its ring, as this shard sees it.
     pub(crate) is_member: bool,
     /// Why it is none yet, if shard 0 knows.
@@ -218,6 +221,7 @@ pub(crate) struct ShardReport {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ApiReport {
     pub(crate) connections: u64,
+    pub(crate) moves: u64,
     pub(crate) commands: u64,
     pub(crate) gets: u64,
     pub(crate) puts: u64,
@@ -254,7 +258,9 @@ impl ShardReport {
                 Phase::Recovering(recovery) => (None, Some(recovery)),
                 Phase::Memory | Phase::Failed(_) => (None, None),
             };
+            let is_shard = !shell.is_spare;
             Self {
+                busy: shell.busy_time(),
                 is_member: core.is_member(),
                 waiting: core.ring().and_then(Ring::explain_waiting),
                 hosts_down: core.roster().map(super::roster::down).unwrap_or_default(),
@@ -281,7 +287,7 @@ impl ShardReport {
                 is_on_probation: core.replica().probation_end().is_some(),
                 lacks_second_host: core.lacks_second_host(),
                 index_bytes: core.index_bytes() as u64,
-                memory: core.shard().memory(),
+                memory: is_shard.then(|| core.shard().memory()).unwrap_or_default(),
                 log,
                 disk_wait: core
                     .oldest_job_at()
@@ -304,7 +310,7 @@ impl ShardReport {
                     .collect(),
                 api_open: api.open(),
                 buffers_bytes: shell.admission.memory.taken(),
-                buffers_bytes_max: shell.admission.buffers.equal_part(),
+                buffers_bytes_max: usize::from(is_shard) * shell.admission.buffers.equal_part(),
                 requests_used: shell.admission.requests.taken(),
                 api: ApiReport::of(api),
                 links_open: links.open(),
@@ -347,6 +353,7 @@ impl ApiReport {
             refusals: counts.refusals.counts(),
             slow_subscribers: api.subscribers.laggards.closed.get(),
             connections: counts.connections.get(),
+            moves: counts.moves.get(),
             commands: counts.commands.get(),
             gets: counts.gets.get(),
             puts: counts.puts.get(),
@@ -375,10 +382,10 @@ impl LinkReport {
 pub(crate) async fn serve(
     connections: &Rc<Connections>,
     calls: flume::Receiver<Call>,
-    listeners: Listeners,
+    mut listeners: Option<Listeners>,
 ) {
     let (shell, pending) = (&connections.shell, &connections.pending);
-    let (mut listeners, mut slices) = (Some(listeners), Slices::default());
+    let mut slices = Slices::default();
     while let Ok(call) = calls.recv_async().await
         && !matches!(call, Call::Finish)
     {

@@ -21,7 +21,7 @@ pub(crate) struct Reloader {
     read: ReadConfig,
     pub(crate) log: LogControl,
     /// Held during a reload, so that there is only one at a time.
-    turn: Mutex<()>,
+    pub(super) turn: Mutex<()>,
 }
 
 #[derive(Debug, Error)]

@@ -92,7 +92,7 @@ impl Startup {
             .await
             .map_err(|_| ServeError::WorkerLost)?;
         // Shard 0 comes last, because it joins the ring: by then every shard has to serve.
-        for shard in (0..node.shards.len()).rev() {
+        for shard in (0..node.shards).rev() {
             let opened = node.ask(shard, Call::Open).await;
             let opened = opened.map_err(|_| ServeError::WorkerLost)?;
             opened.map_err(|(key, error)| ServeError::bind(&node.current().config, key, error))?;
@@ -110,7 +110,7 @@ impl Startup {
         let mut reports = Vec::new();
         let mut ticks = interval_at((since + TELL_INTERVAL).into(), TELL_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        while reports.len() < node.shards.len() {
+        while reports.len() < node.shards {
             tokio::select! {
                 biased;
                 recovered = self.recovered.recv_async() => {

@@ -10,7 +10,6 @@ use std::net::TcpListener;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use std::{mem, process};
 
@@ -26,8 +25,9 @@ use tokio::time::{sleep, timeout};
 use super::control::Call;
 use super::reload::Reloader;
 use super::start::Startup;
+use super::worker::Worker;
 use super::{
-    Node, Started, aliases, certificate_watch, prepare, roster, second_ring, standstill,
+    Node, Started, aliases, balancing, certificate_watch, prepare, roster, second_ring, standstill,
     store_watch,
 };
 use crate::admission::rate_limits::Service;
@@ -55,7 +55,7 @@ where
     let prepared = prepare::prepare(config)?;
     let Started {
         node,
-        workers,
+        spares,
         lost,
         http,
         mut startup,
@@ -66,7 +66,7 @@ where
         aliases::watch(&node);
         tokio::spawn(Arc::clone(&node.rate_limits).run_sweeps());
         tokio::spawn(reload_at_hangups(Arc::clone(&node), hangups));
-        let lived = live(&node, &mut startup, &mut signals, &lost).await;
+        let lived = live(&node, (&mut startup, spares), &mut signals, &lost).await;
         let end = match lived {
             Ok(end) => end,
             // The memory may have the last copy of some values.
@@ -79,7 +79,7 @@ where
         if matches!(lived, Err(ServeError::WorkerLost)) {
             return lived;
         }
-        let mut stopped = pin!(stop(&node, workers, end));
+        let mut stopped = pin!(stop(&node, end));
         let mut is_first = end.moves_values();
         loop {
             tokio::select! {
@@ -123,7 +123,7 @@ impl End {
 /// Finishes the node's start and waits for the first signal, or for an error that ends the node.
 async fn live(
     node: &Node,
-    startup: &mut Startup,
+    (startup, spares): (&mut Startup, Vec<Worker>),
     signals: &mut Signals,
     lost: &flume::Receiver<()>,
 ) -> Result<End, ServeError> {
@@ -137,6 +137,7 @@ async fn live(
                     name = signals.next() => name,
                     error = store_watch::run(node) => return Err(error),
                     error = second_ring::watch(node) => return Err(error),
+                    never = balancing::run(node, spares) => match never {},
                     never = roster::watch(node) => match never {},
                     never = standstill::watch(node) => match never {},
                     () = node.retirement.begun.notified() => {
@@ -176,6 +177,7 @@ fn announce(node: &Node) {
         version = env!("CARGO_PKG_VERSION"),
         name = %config.advertise,
         ring = config.ring,
+        threads = node.threads.len(),
         shards = config.shards,
         api = %config.open_api_address().map_or("closed".to_owned(), |it| it.to_string()),
         resp = %config.resp_address,
@@ -189,7 +191,7 @@ fn announce(node: &Node) {
     let _ = sd_notify::notify(&[NotifyState::Ready]);
 }
 
-async fn stop(node: &Node, workers: Vec<JoinHandle<()>>, end: End) {
+async fn stop(node: &Node, end: End) {
     node.is_stopping.store(true, Ordering::Relaxed);
     // Retiring takes as long as the values need. Once told that the node stops, systemd would limit that
     // time, and would send no SIGTERM for `systemctl stop`.
@@ -206,12 +208,12 @@ async fn stop(node: &Node, workers: Vec<JoinHandle<()>>, end: End) {
             never = standstill::watch(node) => match never {},
         }
     }
-    for calls in &node.shards {
+    for calls in &node.threads[..node.running()] {
         // The queue of a shard that stands still fills up.
         let _ = timeout(FINISH_DEADLINE, calls.send_async(Call::Finish)).await;
     }
     let by = Instant::now() + FINISH_DEADLINE * 3;
-    while workers.iter().any(|worker| !worker.is_finished()) && Instant::now() < by {
+    while node.workers().iter().any(|worker| !worker.is_finished()) && Instant::now() < by {
         sleep(JOIN_PAUSE).await;
     }
 }
@@ -232,7 +234,7 @@ async fn retire(node: &Node, end: End) {
     if end != End::StoppedWithAll {
         hand_over(node, end).await;
     }
-    let written = timeout(FINISH_DEADLINE, all(node, Call::CloseLog)).await;
+    let written = timeout(FINISH_DEADLINE, all(node, node.shards, Call::CloseLog)).await;
     if written.is_err() {
         tracing::warn!("the log was not flushed in time");
     }
@@ -245,7 +247,10 @@ async fn retire(node: &Node, end: End) {
 async fn hand_over(node: &Node, end: End) {
     let is_for_good = end.moves_values();
     // The other hosts must know that this one still has records before they serve its keys.
-    let told = all(node, |reply| Call::Retire { is_for_good, reply });
+    let told = all(node, node.shards, |reply| Call::Retire {
+        is_for_good,
+        reply,
+    });
     let told = timeout(FINISH_DEADLINE, told).await;
     if told.is_err() {
         tracing::warn!("some hosts could not be told that this one leaves");
@@ -255,7 +260,7 @@ async fn hand_over(node: &Node, end: End) {
         Ok(Ok(_)) => tracing::info!("left the ring"),
         Ok(Err(_)) | Err(_) => tracing::warn!("could not leave the ring in time"),
     }
-    let handed_over = all(node, Call::HandOver);
+    let handed_over = all(node, node.shards, Call::HandOver);
     if is_for_good {
         tokio::select! {
             () = handed_over => {
@@ -294,15 +299,15 @@ async fn warn_while_waiting() {
     }
 }
 
-/// Waits until every shard has finished the requests that `what` names.
+/// Waits until every thread has finished the requests that `what` names.
 async fn drain(node: &Node, what: Drain) {
-    all(node, |reply| Call::Drain(what, reply)).await;
+    all(node, node.running(), |reply| Call::Drain(what, reply)).await;
 }
 
-/// Sends a call to all shards at once and waits for all answers.
-async fn all(node: &Node, call: impl Fn(oneshot::Sender<()>) -> Call) {
+/// Sends a call to the first `threads` at once, and waits for all answers.
+async fn all(node: &Node, threads: usize, call: impl Fn(oneshot::Sender<()>) -> Call) {
     let call = &call;
-    let answers = node.shards.iter().map(|calls| async move {
+    let answers = node.threads[..threads].iter().map(|calls| async move {
         let (sender, receiver) = oneshot::channel();
         if calls.send_async(call(sender)).await.is_ok() {
             let _ = receiver.await;

@@ -40,7 +40,7 @@ async fn look(node: &Node, looks: &watch::Sender<Shards>) -> ServeError {
     loop {
         let renewed = node.renewed.notified();
         let mut shards = Vec::new();
-        for shard in 0..node.shards.len() {
+        for shard in 0..node.shards {
             let Ok(health) = node.run(shard, |it| it.shell.look(Health::of)).await else {
                 continue;
             };
@@ -50,7 +50,7 @@ async fn look(node: &Node, looks: &watch::Sender<Shards>) -> ServeError {
             }
             shards.push(health);
         }
-        if shards.len() == node.shards.len() {
+        if shards.len() == node.shards {
             looks.send_replace(Shards::of(&shards));
             if let Some(dir) = distrusted.take_if(|_| shards.iter().all(|it| it.has_distrusted))
                 && let Err(error) = blocking::run(move || distrust::remove(&dir)).await
@@ -96,7 +96,8 @@ async fn sum_up(
     }
     if is_disk_late {
         // Otherwise each idle shard would begin its own wait with the next write of a client.
-        node.run_all(|it| it.shell.input(Core::probe_disk)).await?;
+        node.run_shards(|it| it.shell.input(Core::probe_disk))
+            .await?;
     }
     let doubt = total_doubt(shards.iter().map(|it| &it.doubt));
     let refused = shards.iter().map(|it| it.refused_full).sum();

@@ -126,7 +126,7 @@ pub(super) async fn run(node: &Node, mut looks: watch::Receiver<Shards>) -> Infa
 
 /// Marks the tombstones of all shards. Returns the earliest end among those that were new.
 async fn mark(node: &Node) -> u64 {
-    let ends = node.run_all(|it| it.shell.input(|core, _| core.mark_tombstones()));
+    let ends = node.run_shards(|it| it.shell.input(|core, _| core.mark_tombstones()));
     // After an error, some shards may have forgotten their ends.
     ends.await.into_iter().flatten().min().unwrap_or(0)
 }

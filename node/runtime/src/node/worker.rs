@@ -1,4 +1,4 @@
-//! One worker thread: its event loop, its shard and its shell, from the start to the end of the last
+//! One worker thread: its event loop, its engine and its shell, from the start to the end of the last
 //! task.
 
 use std::future::Future;
@@ -30,6 +30,7 @@ use super::control::{self, Call};
 use crate::cluster::Cluster;
 use crate::disk::Disk;
 use crate::error::ShardError;
+use crate::front::moves::Inboxes;
 use crate::front::resp::question::Question;
 use crate::front::session::{Clients, Door};
 use crate::front::ticket::Front;
@@ -44,9 +45,8 @@ use crate::shell::{Ports, Shell, busy_poll, return_memory};
 
 pub(crate) struct Worker {
     pub(crate) core: CoreConfig,
-    /// The node's pool of memory, if it has several shards.
-    pub(crate) lender: Option<Lender>,
-    pub(crate) booker: Booker,
+    /// `None` for a spare thread.
+    pub(crate) shard: Option<ShardParts>,
     pub(crate) generations: GenerationCounter,
     /// The I/O driver that the probe found.
     pub(crate) choice: DriverChoice,
@@ -54,14 +54,22 @@ pub(crate) struct Worker {
     pub(crate) cpu: Option<CoreId>,
     /// How long the event loop polls before it sleeps.
     pub(crate) busy_poll: Duration,
-    pub(crate) listeners: Listeners,
     pub(crate) current: Arc<Current>,
     pub(crate) ports: Ports,
     pub(crate) homes: Homes,
+    pub(crate) inboxes: Inboxes,
     pub(crate) cluster: Arc<Cluster>,
     /// Where questions of clients about the whole node go.
     pub(crate) questions: flume::Sender<Question>,
     pub(crate) calls: flume::Receiver<Call>,
+}
+
+/// The parts that only the worker of a shard has.
+pub(crate) struct ShardParts {
+    /// The node's pool of memory, if it has several shards.
+    pub(crate) lender: Option<Lender>,
+    pub(crate) booker: Booker,
+    pub(crate) listeners: Listeners,
     pub(crate) recovered: flume::Sender<Recovered>,
 }
 
@@ -73,6 +81,8 @@ pub(crate) struct Listeners {
     pub(crate) p2p: TcpListener,
 }
 
+/// The stored state with which a worker begins. A spare thread has none.
+#[derive(Default)]
 pub(crate) struct Go {
     /// The folder of its log, if the node has a data folder.
     pub(crate) folder: Option<PathBuf>,
@@ -98,7 +108,7 @@ impl Worker {
         go: &flume::Receiver<Go>,
     ) {
         if let Some(cpu) = self.cpu.filter(|_| self.choice.driver.is_uring()) {
-            let (shard, is_pinned) = (self.core.shard, core_affinity::set_for_current(cpu));
+            let (shard, is_pinned) = (self.core.thread, core_affinity::set_for_current(cpu));
             if !is_pinned {
                 tracing::warn!(shard, cpu = cpu.id, "cannot pin the worker to its CPU");
             }
@@ -122,7 +132,7 @@ impl Worker {
     /// Reads the log, then serves until told to finish. Returns whether every task has ended by
     /// then.
     async fn live(self, go: Go, driver: Driver) -> bool {
-        let (number, is_uring) = (self.core.shard, driver.is_uring());
+        let (number, is_uring) = (self.core.thread, driver.is_uring());
         let access = access(self.current.config.fsync);
         let config = &self.current.config;
         let disk_room = go.folder.as_deref().and_then(|it| DiskRoom::of(it, config));
@@ -134,7 +144,8 @@ impl Worker {
             Some(Ok((disk, files))) => (Some(disk), files),
             Some(Err(error)) => {
                 let outcome = Err(error.into());
-                let _ = self.recovered.send(Recovered {
+                let parts = self.shard.expect("only a shard has a folder");
+                let _ = parts.recovered.send(Recovered {
                     shard: number,
                     outcome,
                 });
@@ -150,9 +161,9 @@ impl Worker {
             ..builder(self.core, &self.current.config)
         }
         .build();
-        core.share_rate(self.booker);
-        if let Some(lender) = self.lender {
-            core.join_pool(lender);
+        if let Some(ShardParts { lender, booker, .. }) = &self.shard {
+            core.share_rate(booker.clone());
+            lender.iter().for_each(|it| core.join_pool(it.clone()));
         }
         let (clock, key) = (Clock::new(), go.encryption.as_ref().map(|it| it.key));
         let shell = Shell::new(core, clock, self.ports, disk, key, &self.current.config);
@@ -161,7 +172,7 @@ impl Worker {
             &self.current,
             self.cluster,
             self.questions,
-            self.homes,
+            (self.homes, self.inboxes),
         );
         let loops = &shell.loops;
         loops.spawn(Rc::clone(&shell).run_turns());
@@ -170,19 +181,28 @@ impl Worker {
         loops.spawn(Rc::clone(&shell).run_disk());
         loops.spawn(Rc::clone(&shell).run_ready_queue());
         loops.spawn(Rc::clone(&connections.links).run_closer());
+        loops.spawn(Rc::clone(&connections.api).run_arrivals());
         loops.spawn(super::stalls::run(Rc::clone(&connections)));
         loops.spawn(return_memory::run(Rc::clone(&shell)));
         if is_uring && !self.busy_poll.is_zero() {
             loops.spawn(busy_poll::run(Rc::clone(&shell), self.busy_poll));
         }
-        loops.spawn(recover(
-            Rc::clone(&shell),
-            files,
-            go.encryption,
-            disk_room,
-            self.recovered,
-        ));
-        control::serve(&connections, self.calls, self.listeners).await;
+        let listeners = self.shard.map(|parts| {
+            let shell = Rc::clone(&shell);
+            loops.spawn(recover(
+                shell,
+                files,
+                go.encryption,
+                disk_room,
+                parts.recovered,
+            ));
+            parts.listeners
+        });
+        if shell.is_spare {
+            shell.take_first_mail();
+            shell.watch_shards();
+        }
+        control::serve(&connections, self.calls, listeners).await;
         finish(&connections).await
     }
 }

@@ -21,14 +21,17 @@ pub(crate) async fn run(shell: Rc<Shell>, patience: Duration) {
         shell.busy.notified().await;
         let mut turns = shell.turns();
         let mut idle_since = shell.read_clock();
-        while shell.read_clock().saturating_sub(idle_since) < patience && !shell.ending.is_open() {
+        let mut now = idle_since;
+        while now.saturating_sub(idle_since) < patience && !shell.ending.is_open() {
             let (result, _) = file.read_at(Vec::new(), 0).await;
             if result.is_err() {
                 return;
             }
-            if shell.turns() != turns {
-                turns = shell.turns();
-                idle_since = shell.read_clock();
+            let before = std::mem::replace(&mut now, shell.read_clock());
+            if shell.turns() == turns {
+                shell.activity.note_polling(now.saturating_sub(before));
+            } else {
+                (turns, idle_since) = (shell.turns(), now);
             }
         }
     }

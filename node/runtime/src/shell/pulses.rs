@@ -10,25 +10,35 @@ use engine::standstill::StandstillWatch;
 
 use super::Shell;
 
-/// The pulses of all shards of the node.
+/// The pulses of all threads of the node.
 #[derive(Clone)]
 pub(crate) struct Pulses(Arc<[Pulse]>);
 
-/// Only its shard writes it, in every turn, so it shares no cache line with another one.
-#[derive(Default)]
+/// Only its thread writes it, in every turn, so it shares no cache line with another one.
 #[repr(align(128))]
 struct Pulse {
     count: AtomicU64,
     is_waiting: AtomicBool,
+    /// A spare thread without clients has no regular turns.
+    is_resting: AtomicBool,
 }
 
 impl Pulses {
-    pub(crate) fn new(shards: u8) -> Self {
-        Self((0..shards).map(|_| Pulse::default()).collect())
+    pub(crate) fn new(threads: u8, shards: u8) -> Self {
+        let pulse = |thread| Pulse {
+            count: AtomicU64::new(0),
+            is_waiting: AtomicBool::new(false),
+            is_resting: AtomicBool::new(thread >= shards),
+        };
+        Self((0..threads).map(pulse).collect())
     }
 
+    /// The pulse of a resting thread advances at each look.
     pub(crate) fn read(&self) -> impl Iterator<Item = u64> {
-        self.0.iter().map(|it| it.count.load(Relaxed))
+        self.0.iter().map(|it| match it.is_resting.load(Relaxed) {
+            true => it.count.fetch_add(1, Relaxed),
+            false => it.count.load(Relaxed),
+        })
     }
 
     /// Whether a shard waits for one that stands still.
@@ -38,16 +48,20 @@ impl Pulses {
 }
 
 impl Shell {
-    /// Call this when all shards have read their logs.
+    /// Call this when all shards have read their logs. No thread waits for a spare one, which holds no slots.
     pub(crate) fn watch_shards(&self) {
-        let watch =
-            StandstillWatch::new(self.pulses.0.len(), self.reach_timeout, self.read_clock());
+        let shards = self.admission.buffers.shards;
+        let watch = StandstillWatch::new(shards, self.reach_timeout, self.read_clock());
         self.standstill.replace(Some(watch));
     }
 
     /// Call this when the workers end, because one that has ended has no pulse.
     pub(crate) fn unwatch_shards(&self) {
         self.standstill.take();
+    }
+
+    pub(super) fn note_rest(&self, rests: bool) {
+        self.pulse().is_resting.store(rests, Relaxed);
     }
 
     pub(super) fn advance_pulse(&self) {

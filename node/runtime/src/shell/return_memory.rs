@@ -12,6 +12,11 @@ use crate::io::timer::Timer;
 pub(crate) async fn run(shell: Rc<Shell>) {
     let (mut timer, mut most, mut most_stored) = (Timer::new(), 0, 0);
     loop {
+        if shell.activity.is_resting() {
+            shell.admission.balance();
+            collect();
+            shell.awake().await;
+        }
         let interval = if shell.admission.buffers.is_plentiful() {
             INTERVAL
         } else {

@@ -66,7 +66,8 @@ impl<C> OwnCore<C> {
 
     pub(super) fn allow_visits(&self, allows: bool) {
         self.take_back();
-        self.allows_visits.set(allows && self.seats.0.len() > 1);
+        self.allows_visits
+            .set(allows && self.number < self.seats.0.len());
     }
 
     #[inline]

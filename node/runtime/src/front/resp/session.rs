@@ -1,6 +1,7 @@
 //! The state of a Redis client between its commands.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto::resp::Words;
@@ -25,7 +26,7 @@ pub(crate) struct Session {
     pub(super) is_resp3: bool,
     pub(super) role: Option<Role>,
     /// The user that has logged in, if one has.
-    pub(super) login: Option<Rc<User>>,
+    pub(super) login: Option<Arc<User>>,
     pub(super) is_local: bool,
     /// Only for clients of Redis Cluster. The node tells these which node has a key.
     pub(super) redirects: Option<Redirects>,
@@ -46,6 +47,21 @@ pub(crate) struct Session {
     pub(super) oversize: Option<Oversize>,
 }
 
+/// The part of a [`Session`] that goes along to another thread. The rest is blank when a session may move.
+pub(crate) struct MovedSession {
+    next_bytes: usize,
+    id: u64,
+    since: Duration,
+    library: [Vec<u8>; 2],
+    database: u8,
+    is_resp3: bool,
+    role: Option<Role>,
+    login: Option<Arc<User>>,
+    is_local: bool,
+    redirects: Option<Redirects>,
+    refused_at: Option<Duration>,
+}
+
 impl Session {
     pub(in crate::front) fn new(
         id: u64,
@@ -54,7 +70,7 @@ impl Session {
         is_cluster: bool,
         since: Duration,
     ) -> Self {
-        Self {
+        Self::unpack(MovedSession {
             next_bytes: 0,
             id,
             since,
@@ -66,6 +82,22 @@ impl Session {
             is_local,
             redirects: is_cluster.then(|| Redirects::new(since)),
             refused_at: None,
+        })
+    }
+
+    pub(in crate::front) fn unpack(moved: MovedSession) -> Self {
+        Self {
+            next_bytes: moved.next_bytes,
+            id: moved.id,
+            since: moved.since,
+            library: moved.library,
+            database: moved.database,
+            is_resp3: moved.is_resp3,
+            role: moved.role,
+            login: moved.login,
+            is_local: moved.is_local,
+            redirects: moved.redirects,
+            refused_at: moved.refused_at,
             transaction: None,
             watches: Watches::None,
             subscriptions: Subscriptions::default(),
@@ -75,6 +107,37 @@ impl Session {
             group: None,
             begun: None,
             oversize: None,
+        }
+    }
+
+    /// Whether the client is between two commands, and has no transaction, watched key or subscription.
+    pub(in crate::front) fn may_move(&self) -> bool {
+        let is_in_command = self.awaits_task
+            || self.attempt.is_some()
+            || self.next_word > 0
+            || self.group.is_some()
+            || self.begun.is_some()
+            || self.oversize.is_some();
+        !is_in_command
+            && self.transaction.is_none()
+            && matches!(self.watches, Watches::None)
+            && self.subscriptions.is_empty()
+    }
+
+    pub(in crate::front) fn pack(&mut self) -> MovedSession {
+        assert!(self.may_move(), "a move would lose the rest of the session");
+        MovedSession {
+            next_bytes: self.next_bytes,
+            id: self.id,
+            since: self.since,
+            library: std::mem::take(&mut self.library),
+            database: self.database,
+            is_resp3: self.is_resp3,
+            role: self.role,
+            login: self.login.take(),
+            is_local: self.is_local,
+            redirects: self.redirects.take(),
+            refused_at: self.refused_at,
         }
     }
 
@@ -136,7 +199,7 @@ impl ApiConnection {
         self.wake_writer();
     }
 
-    pub(super) fn session(&self) -> std::cell::RefMut<'_, Session> {
+    pub(in crate::front) fn session(&self) -> std::cell::RefMut<'_, Session> {
         match &self.protocol {
             Protocol::Resp(session) => session.borrow_mut(),
             Protocol::Dht => unreachable!("only a Redis client has a session"),

@@ -52,6 +52,15 @@ impl Written {
         }
     }
 
+    /// Takes everything out, for a connection that moves.
+    pub(in crate::front) fn take(&self) -> Self {
+        Self {
+            new: self.new.take().into(),
+            acknowledged: self.acknowledged.take().into(),
+            earlier: self.earlier.take().into(),
+        }
+    }
+
     /// Begins a WAIT, when all writes are answered. Takes out the latest few slots, and keeps the others.
     pub(super) fn take_latest(&self) -> Vec<Slot> {
         let (few, many) = self.new.take();
