@@ -93,6 +93,7 @@ fn summary(all: &Value, status: &RingStatus) -> String {
     ] {
         lines.extend((slots > 0).then(|| format!("Slots {what}: {slots}.")));
     }
+    lines.extend(all["shards_advice"].as_str().map(|it| format!("{it}.")));
     let down = all["hosts_down"].as_object().into_iter().flatten();
     lines.extend(
         down.map(|(host, why)| format!("{host} is down: {}.", why.as_str().unwrap_or("?"))),

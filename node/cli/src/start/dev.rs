@@ -43,7 +43,7 @@ pub(crate) struct Dev {
     /// The folder for keys, configurations and logs; the default is a temporary one
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// Worker threads of each node
+    /// Shards of each node, and its worker threads unless `--set threads=N` asks for more
     #[arg(long, value_name = "K", default_value = "1")]
     shards: String,
     /// DHT API port of the first node, counted upwards for the others; 0 takes any free ports

@@ -71,7 +71,7 @@ struct SettingArgs {
     /// Members through which the node joins the ring, separated by commas
     #[arg(long, value_name = "NAMES")]
     bootstrapper: Option<String>,
-    /// Worker threads
+    /// Parts of the store, each with its own thread and log
     #[arg(long, value_name = "N")]
     shards: Option<String>,
     /// The least important messages to log

@@ -2,6 +2,7 @@
 
 mod hosts;
 mod numbers;
+mod threads;
 
 use std::env;
 
@@ -88,12 +89,17 @@ fn headline(view: &View, look: Look) -> Line<'_> {
 fn draw_answer(frame: &mut Frame, answer: &Answer, look: Look, area: Rect) {
     let gap = Constraint::Length(u16::from(area.height >= TALL));
     let loads = Constraint::Length(answer.loads.len() as u16 + 1);
-    let [_, figures, _, load, _, hosts] = Layout::vertical([
+    let mut lines = threads::lines(&answer.threads, area.width);
+    // The hosts keep most of the screen. A blank line ends the threads.
+    lines.truncate(usize::from(area.height >= TALL) * usize::from(area.height / 9 * 3));
+    let threads = Constraint::Length(lines.len() as u16 + u16::from(!lines.is_empty()));
+    let [_, figures, _, load, _, threads, hosts] = Layout::vertical([
         gap,
         Constraint::Length(2),
         gap,
         loads,
         gap,
+        threads,
         Constraint::Min(3),
     ])
     .areas(area);
@@ -102,6 +108,7 @@ fn draw_answer(frame: &mut Frame, answer: &Answer, look: Look, area: Rect) {
         Layout::horizontal([Constraint::Length(LOAD_WIDTH), Constraint::Fill(1)]).areas(load);
     draw_loads(frame, answer, load);
     draw_history(frame, answer, look, chart);
+    frame.render_widget(Paragraph::new(lines), threads);
     hosts::draw(frame, answer, look, hosts);
 }
 
@@ -210,6 +217,10 @@ mod tests {
             "",
             "REQUESTS A SECOND  p99 of 10 s    requests a second, at most 20",
             "read           20  ≤ 1 ms          █",
+            "",
+            "THREAD          0     1",
+            "connections    48     0",
+            "busy %         20     0",
             "",
             "HOST   SHARE            STATE       RECORDS   ZONE         MEMORY   ROUND TRIP",
             "n64:1   49.8 % ████████ ready       42        rack-64      3.0 MiB  -",

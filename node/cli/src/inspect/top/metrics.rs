@@ -10,6 +10,9 @@ pub(super) struct Metrics {
     pub(super) certificate_end_s: Option<f64>,
     /// Durations of clients' requests since the start, by operation.
     pub(super) requests: Vec<(String, Histogram)>,
+    /// The connections of each running thread, and its busy seconds since the start.
+    pub(super) connections: Vec<u64>,
+    pub(super) busy_s: Vec<f64>,
 }
 
 /// Numbers of requests by their duration.
@@ -43,6 +46,8 @@ impl Metrics {
                         metrics.histogram(operation).buckets.push(bucket);
                     }
                 }
+                "chordite_thread_connections" => metrics.connections.push(sample.value as u64),
+                "chordite_thread_busy_seconds_total" => metrics.busy_s.push(sample.value),
                 _ => {}
             }
         }
@@ -108,6 +113,10 @@ pub(super) mod tests {
             "# TYPE chordite_request_duration_seconds histogram\n\
              chordite_start_time_seconds {start_s}.5\n\
              chordite_certificate_expiry_seconds 2000000.0\n\
+             chordite_thread_connections{{thread=\"0\"}} 48\n\
+             chordite_thread_connections{{thread=\"1\"}} 0\n\
+             chordite_thread_busy_seconds_total{{thread=\"0\"}} {all}e-2\n\
+             chordite_thread_busy_seconds_total{{thread=\"1\"}} 0.5\n\
              chordite_request_duration_seconds_bucket{{le=\"0.001\",operation=\"read\"}} {fast}\n\
              chordite_request_duration_seconds_bucket{{le=\"1.0\",operation=\"read\"}} {slow}\n\
              chordite_request_duration_seconds_bucket{{le=\"+Inf\",operation=\"read\"}} {all}\n\

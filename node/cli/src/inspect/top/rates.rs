@@ -24,6 +24,13 @@ pub(super) struct Load {
     pub(super) p99: Option<Latency>,
 }
 
+/// The connections of a thread, and the share of the time between the last two answers in which it was busy.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(super) struct Thread {
+    pub(super) connections: u64,
+    pub(super) busy: Option<f64>,
+}
+
 impl Rates {
     pub(super) fn handle_metrics(&mut self, metrics: Metrics, now: Duration) {
         if let Some((last, before)) = self.readings.back() {
@@ -67,6 +74,24 @@ impl Rates {
             }
         };
         newest.requests.iter().enumerate().map(load).collect()
+    }
+
+    /// The running threads in their order.
+    pub(super) fn threads(&self) -> Vec<Thread> {
+        let mut readings = self.readings.iter().rev();
+        let (Some((now, newest)), last) = (readings.next(), readings.next()) else {
+            return Vec::new();
+        };
+        let busy = |thread: usize| {
+            let (at, before) = last?;
+            let seconds = newest.busy_s.get(thread)? - before.busy_s.get(thread)?;
+            Some(seconds / now.saturating_sub(*at).max(PASSED_MIN).as_secs_f64())
+        };
+        let threads = newest.connections.iter().enumerate();
+        Vec::from_iter(threads.map(|(thread, &connections)| Thread {
+            connections,
+            busy: busy(thread),
+        }))
     }
 
     /// All requests a second, rounded.

@@ -1,6 +1,6 @@
 //! Everything that the screen shows, as plain values. `None` is a figure that is not known.
 
-use super::rates::Load;
+use super::rates::{Load, Thread};
 
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct View {
@@ -27,6 +27,7 @@ pub(super) struct Answer {
     /// The days until the node's certificates end, if they are few.
     pub(super) certificate_days: Option<i64>,
     pub(super) loads: Vec<Load>,
+    pub(super) threads: Vec<Thread>,
     /// Requests in each of the last seconds, the newest last.
     pub(super) history: Vec<Option<u64>>,
 }

@@ -137,6 +137,7 @@ impl Watch {
             slots: status.copies,
             certificate_days: latest.certificate_days,
             loads: self.rates.loads(),
+            threads: self.rates.threads(),
             history: self.rates.history(),
         }
     }

@@ -16,6 +16,7 @@ use files::ca;
 use files::ca::Subject;
 use files::config::keys::Section;
 use files::config::{Config, Flag, keys};
+use proto::limits::THREADS_MAX;
 use proto::message::Role;
 use proto::peer::NodeName;
 
@@ -229,6 +230,19 @@ fn settings(shards: &str, flags: &[Flag]) -> Vec<(String, String)> {
         settings.retain(|(key, _)| key != flag.key());
         settings.push((flag.key().to_owned(), flag.value().to_owned()));
     }
+    // The nodes share one machine, so each has only the threads of its shards.
+    let value = |name: &str| {
+        settings
+            .iter()
+            .find(|it| it.0 == name)
+            .map(|it| it.1.clone())
+    };
+    let shards = value("shards").filter(|it| {
+        it.parse::<u8>()
+            .is_ok_and(|it| (1..=THREADS_MAX).contains(&it.into()))
+    });
+    let threads = shards.filter(|_| value("threads").is_none());
+    settings.extend(threads.map(|it| ("threads".into(), it)));
     settings
 }
 
