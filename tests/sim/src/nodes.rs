@@ -47,6 +47,7 @@ mod stock;
 pub mod swarm;
 mod tags;
 pub mod tally;
+mod threads;
 mod turn;
 pub mod visits;
 mod volume;

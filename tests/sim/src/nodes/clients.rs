@@ -230,7 +230,10 @@ impl Clients {
         sent: Sight,
     ) -> Option<Ticket> {
         let shard = self.dice.index(usize::from(world.setup().shards_of(node)));
-        let shard = u8::try_from(shard).expect("few shards");
+        let mut shard = u8::try_from(shard).expect("few shards");
+        if let Asked::Key(_) = request {
+            shard = world.thread_for(node, shard);
+        }
         let (slot, is_own) = match &request {
             Asked::Key(request) => (Some(request.key.slot()), owns(world, node, request)),
             Asked::Lookup(..) => (None, false),

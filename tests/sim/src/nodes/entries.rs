@@ -34,6 +34,8 @@ impl World {
             _ if is_native(connection) => 1,
             // The other pipelines are those of Redis clients.
             1.. if entry == 1 => 2,
+            // A spare thread accepts no links.
+            _ if entry == 1 && core.is_spare() => 2,
             _ => entry,
         };
         match entry {

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::mem::swap;
 use std::time::Duration;
 
-use engine::core::Core;
 use engine::core::mail::Parcel;
+use engine::core::{Core, Leases};
 use engine::operators::AdminRequest;
 use engine::request::Ticket;
 use engine::scan::ScanRequest;
@@ -14,12 +14,14 @@ use proto::chord::Seconding;
 use proto::founding_id::{FoundingId, HostFounding};
 use proto::id::Id;
 use proto::key::Key;
+use proto::limits::THREADS_MAX;
 use proto::message::level::FormatLevel;
 use proto::message::{LookupMode, Request};
 use proto::peer::NodeName;
 use proto::roster::Remembered;
 use proto::time::Now;
 use proto::version::Version;
+use storage::shard::GenerationCounter;
 use storage::wal::disk::DiskDone;
 use storage::wal::sharing::BackgroundPlace;
 
@@ -107,7 +109,10 @@ pub(super) struct Process {
     /// Simulated time of the start, in nanoseconds.
     pub(super) since: u64,
     pub(super) founding: HostFounding,
+    /// Those of the shards, and then those of the spare threads that have started.
     pub(super) seats: Vec<Seat>,
+    pub(super) leases: Leases,
+    pub(super) generations: GenerationCounter,
     pub(super) background: BackgroundPlace,
     pub(super) stage: Stage,
     /// The deadline of the current stage of stopping.
@@ -313,7 +318,7 @@ impl Folder {
 }
 
 impl Seat {
-    pub(super) fn new(core: Core, nodes: usize, shards: u8) -> Self {
+    pub(super) fn new(core: Core, nodes: usize) -> Self {
         Self {
             stored_peers: None,
             core,
@@ -329,7 +334,7 @@ impl Seat {
             is_open: false,
             dialled: vec![None; nodes],
             mail_latest: 0,
-            mail_at: vec![0; usize::from(shards)],
+            mail_at: vec![0; THREADS_MAX],
         }
     }
 }

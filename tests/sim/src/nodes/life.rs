@@ -13,6 +13,7 @@ use harness::random::Dice;
 use proto::founding_id::HostFounding;
 use replication::{Booker, Ledger};
 use storage::pool::{Lender, Pool};
+use storage::shard::GenerationCounter;
 use storage::wal::sharing::BackgroundPlace;
 
 use super::clock::Rate;
@@ -41,7 +42,7 @@ impl World {
             self.tally.count(FaultKind::Restart);
         }
         let names = bootstrap.iter().map(|&node| self.names[node].clone());
-        let names: Vec<_> = names.collect();
+        self.hosts[node].bootstrap = names.collect();
         let shards = self.setup.shards_of(node);
         let is_open = self.variant == Variant::Open;
         let mut dice = Dice::new(
@@ -72,12 +73,8 @@ impl World {
         let mut seats = Vec::new();
         for shard in 0..shards {
             let seed = self.dice.roll();
-            let name = &self.names[node];
-            let mut config = self.setup.shard(name, shard, names.clone(), seed);
-            config.copies.compare_interval = self.compare_interval;
             let host = &self.hosts[node];
-            config.store.memory_max = host.memory_max.unwrap_or(self.setup.memory_max);
-            let mut builder = Builder {
+            let builder = Builder {
                 stored: StoredLevels {
                     names: host.level,
                     ranks: host.rank_level,
@@ -85,23 +82,9 @@ impl World {
                     is_founder: host.is_founder,
                 },
                 seconding: host.seconding,
-                kademlia: self.setup.kademlia,
-                has_proximity: !is_open && !self.setup.seed.is_multiple_of(4),
-                is_open,
-                has_local_reads: self.variant == Variant::LocalReads,
-                leases,
-                generations: Some(generations.clone()),
                 is_distrusted: host.is_distrusted,
-                eviction: self.setup.eviction,
-                doubt_rules: self.setup.doubt,
-                hosts_wanted: self.work.is_charged.then_some(self.setup.copies + 1),
-                founding_rule: self.founding_rule,
-                staggers_frames: true,
-                ..Builder::new(config)
+                ..self.builder(node, shard, seed, (leases, generations.clone()))
             };
-            if self.room.is_scarce {
-                builder.short_answer_bytes = super::room::SHORT_BYTES;
-            }
             let mut core = builder.build();
             core.share_rate(booker.clone());
             if shards > 1 {
@@ -116,16 +99,17 @@ impl World {
                     .map(Roster::remembered)
                     .or(host.restored_peers.as_ref())
                     .cloned(),
-                ..Seat::new(core, self.setup.nodes, shards)
+                ..Seat::new(core, self.setup.nodes)
             });
         }
         let host = &mut self.hosts[node];
-        host.bootstrap = names;
         host.process = Some(Process {
             boot,
             since: self.now,
             founding: HostFounding::new(host.founding, self.setup.doubt.needs_majority && !is_open),
             seats,
+            leases,
+            generations,
             background: BackgroundPlace::default(),
             stage: Stage::Recovering,
             stage_until: 0,
@@ -157,6 +141,39 @@ impl World {
             }
             self.wake(place);
         }
+    }
+
+    /// The settings of a thread that has stored nothing.
+    pub(super) fn builder(
+        &self,
+        node: usize,
+        thread: u8,
+        seed: u64,
+        (leases, generations): (Leases, GenerationCounter),
+    ) -> Builder {
+        let (host, is_open) = (&self.hosts[node], self.variant == Variant::Open);
+        let mut config =
+            (self.setup).shard(&self.names[node], thread, host.bootstrap.clone(), seed);
+        config.copies.compare_interval = self.compare_interval;
+        config.store.memory_max = host.memory_max.unwrap_or(self.setup.memory_max);
+        let mut builder = Builder {
+            kademlia: self.setup.kademlia,
+            has_proximity: !is_open && !self.setup.seed.is_multiple_of(4),
+            is_open,
+            has_local_reads: self.variant == Variant::LocalReads,
+            leases,
+            generations: Some(generations),
+            eviction: self.setup.eviction,
+            doubt_rules: self.setup.doubt,
+            hosts_wanted: self.work.is_charged.then_some(self.setup.copies + 1),
+            founding_rule: self.founding_rule,
+            staggers_frames: true,
+            ..Builder::new(config)
+        };
+        if self.room.is_scarce {
+            builder.short_answer_bytes = super::room::SHORT_BYTES;
+        }
+        builder
     }
 
     /// Kills the process of a node (SIGKILL). Returns whether one ran.
@@ -260,8 +277,8 @@ impl World {
         let boot = process.boot;
         self.tally.count(FaultKind::Leave);
         self.note(node, None, || "is asked to leave");
-        for shard in 0..self.setup.shards_of(node) {
-            self.deliver(Place::new(node, shard, boot), Input::RefuseClients);
+        for thread in 0..self.threads_of(node) {
+            self.deliver(Place::new(node, thread, boot), Input::RefuseClients);
         }
         self.look_again(Place::new(node, 0, boot));
         true
@@ -317,8 +334,8 @@ impl World {
             process.seats.iter_mut().for_each(|it| it.slept += pause);
         }
         self.note(node, None, || "resumes");
-        for shard in 0..self.setup.shards_of(node) {
-            self.wake(Place::new(node, shard, boot));
+        for thread in 0..self.threads_of(node) {
+            self.wake(Place::new(node, thread, boot));
         }
     }
 
@@ -531,11 +548,14 @@ impl Process {
     /// Whether the current stage of stopping is done.
     fn is_stage_done(&self) -> bool {
         let all = |is_done: fn(&Seat) -> bool| self.seats.iter().all(is_done);
+        let shards = |is_done: fn(&Seat) -> bool| {
+            (self.seats.iter()).all(|it| it.core.is_spare() || is_done(it))
+        };
         match self.stage {
             Stage::Draining => all(|seat| seat.core.client_operations_len() == 0),
-            Stage::Retiring => all(|seat| seat.core.replica().has_told()),
+            Stage::Retiring => shards(|seat| seat.core.replica().has_told()),
             Stage::Leaving => self.leave.is_none(),
-            Stage::HandingOver => all(|seat| seat.core.replica().has_handed_over()),
+            Stage::HandingOver => shards(|seat| seat.core.replica().has_handed_over()),
             Stage::Emptying => all(|seat| seat.core.operations_len() == 0),
             Stage::Closing => all(|seat| seat.core.is_log_at_rest()),
             Stage::Recovering | Stage::Opening | Stage::Serving => true,

@@ -1,6 +1,6 @@
 //! The clients that do not wait for answers. Each opens a connection to a random shard, and sends a
 //! few requests on two new keys of one slot, which must take effect in their order. Half of them mostly
-//! read, while a rival writes the same keys. The keys are strings or hashes.
+//! read, while a rival writes the same keys. The keys are strings or hashes. Connections move between threads at random.
 //!
 //! They run in every seed: at a steady rate, and just before each fault. `judge` has the promises.
 
@@ -207,6 +207,9 @@ pub(super) fn finish(run: &mut Run) -> Result<(), String> {
 fn advance(run: &mut Run, client: usize) {
     let it = &mut run.pipelines.clients[client];
     let is_open = !run.is_liveness && run.world.hosts[it.connection.node].boots == it.boot;
+    if is_open && it.pipeline.is_between_requests() && run.world.thread_dice.one_in(2) {
+        run.world.move_client(&mut it.connection);
+    }
     it.pipeline.give(it.connection, it.sent, |request| {
         let (world, history) = (&mut run.world, &run.history);
         let ask = || run.clients.call_on(world, history, it.connection, request);

@@ -192,6 +192,7 @@ impl Run {
         let mut world = World::new(swarm.setup.clone());
         world.variant = swarm.variant();
         world.room.is_scarce = swarm.has_scarce_room();
+        world.spare_threads = world.thread_dice.below(3) as u8;
         for host in &mut world.hosts {
             host.volume = Volume::of_seed(seed);
         }

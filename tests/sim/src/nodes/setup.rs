@@ -162,7 +162,7 @@ impl Setup {
         Zone::parse(&zone).expect("a letter and a number")
     }
 
-    /// The configuration of a shard, as `runtime` builds it.
+    /// The configuration of a shard or a spare thread, as `runtime` builds it.
     pub(super) fn shard(
         &self,
         name: &NodeName,
@@ -172,10 +172,10 @@ impl Setup {
     ) -> CoreConfig {
         let params = self.params.clone();
         let peer = Peer::derive(&params, name, 0).expect("a ring allows one virtual node");
-        let node = peer.id().high();
+        let (node, shards) = (peer.id().high(), self.shards_of(Self::node_of(name)));
         CoreConfig {
-            shard,
-            shards: self.shards_of(Self::node_of(name)),
+            thread: shard,
+            shards,
             params: params.clone(),
             name: name.clone(),
             virtual_nodes: self.virtual_nodes,
@@ -204,7 +204,7 @@ impl Setup {
                 repair_rate: 1 << 26,
             },
             slots: self.slots.clone(),
-            log: self.log.map(|log| LogConfig {
+            log: self.log.filter(|_| shard < shards).map(|log| LogConfig {
                 node,
                 shard: u16::from(shard),
                 segment_bytes: log.segment_bytes,

@@ -16,7 +16,7 @@ pub(super) struct Thread {
     /// Since when it has had no turn, because it stands still or waits for one that does.
     blocked_at: Option<u64>,
     pulse: u64,
-    watch: Option<StandstillWatch>,
+    pub(super) watch: Option<StandstillWatch>,
 }
 
 impl Thread {

@@ -196,6 +196,8 @@ impl World {
                 self.set_aside(from);
                 self.begin_job(from, job);
             }
+            // The shards learn the level by mail, and store it.
+            Effect::Level(_) if from.shard >= self.setup.shards_of(from.node.into()) => {}
             Effect::Level(level) => {
                 let [rank_level, delta_level] = [Format::Ranks, Format::Deltas]
                     .map(|format| self.seat(from)?.core.level(format));

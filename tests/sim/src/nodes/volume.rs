@@ -45,7 +45,12 @@ impl World {
     pub(super) fn share_disk(&mut self, to: Place) {
         let host = &mut self.hosts[usize::from(to.node)];
         let now = host.now(self.now).mono;
-        let Some(process) = host.process.as_mut().filter(|it| it.seats.len() > 1) else {
+        let shards = self.setup.shards_of(to.node.into());
+        let Some(process) = host
+            .process
+            .as_mut()
+            .filter(|_| shards > 1 && to.shard < shards)
+        else {
             return;
         };
         let uses = process.seats.iter().map(|it| it.core.shard().disk_use());

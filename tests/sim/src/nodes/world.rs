@@ -47,6 +47,12 @@ pub struct World {
     pub(super) dice: Dice,
     /// Decides which visits find their seat taken. A world without visits keeps its course.
     pub(super) visit_dice: Dice,
+    /// Decides when threads start, and where connections move.
+    pub(super) thread_dice: Dice,
+    /// The most spare threads of a process.
+    pub(super) spare_threads: u8,
+    /// The number of times that a connection has moved to another thread.
+    pub(super) moves: u64,
     pub(super) hosts: Vec<Host>,
     pub(super) net: Net,
     pub(super) tally: Tally,
@@ -170,6 +176,9 @@ impl World {
             steps: 0,
             dice,
             visit_dice,
+            thread_dice: Dice::new(setup.seed ^ 0x7e4d_5ba7),
+            spare_threads: 0,
+            moves: 0,
             setup,
         }
     }
@@ -355,6 +364,7 @@ impl World {
         processes
             .flat_map(|process| &process.seats)
             .map(|seat| &seat.core)
+            .filter(|core| !core.is_spare())
     }
 
     /// The next answer to a client, with the node that gave it.

@@ -99,6 +99,11 @@ impl Pipeline {
         self.given.len() < self.steps.len()
     }
 
+    /// Whether all requests so far have their answers, and further ones follow.
+    pub(super) fn is_between_requests(&self) -> bool {
+        self.has_more() && self.open.is_empty()
+    }
+
     pub(super) fn has_ended(&self) -> bool {
         !self.has_more() && self.open.is_empty()
     }

@@ -20,13 +20,17 @@ use crate::nodes::node_events::NodeState;
 use crate::nodes::setup::Setup;
 use crate::nodes::world::{Connection, World};
 
-pub const STORIES: [(Shortcut, fn() -> Outcome); 4] = [
+pub const STORIES: [(Shortcut, fn() -> Outcome); 5] = [
     (Shortcut::FollowerRuns, no_write_passes_a_refused_program),
     (Shortcut::OrderByKey, no_write_passes_a_refused_program),
     (Shortcut::ReadTakesLaterValue, reads_do_not_go_back),
     (
         Shortcut::NoWaitForSlowClock,
         a_late_write_does_not_replace_the_next_one,
+    ),
+    (
+        Shortcut::ClientMovesPastStraggler,
+        a_client_does_not_move_past_its_late_write,
     ),
 ];
 
@@ -80,6 +84,15 @@ fn repeated_reads_do_not_go_back() -> Outcome {
 /// A write is on a slow link until after its gateway has given it up, and the next one takes a tunnel. An
 /// owner whose clock is behind still accepts the first write then.
 fn a_late_write_does_not_replace_the_next_one() -> Outcome {
+    write_behind_late_write(false)
+}
+
+/// The client sends the next write when it has heard of the timeout, and would move to another thread in between.
+fn a_client_does_not_move_past_its_late_write() -> Outcome {
+    write_behind_late_write(true)
+}
+
+fn write_behind_late_write(is_restless: bool) -> Outcome {
     let cases = [
         (-450, 0, 1_100),
         (-500, 0, 1_230),
@@ -98,6 +111,7 @@ fn a_late_write_does_not_replace_the_next_one() -> Outcome {
                 ..Path::default()
             };
             world.set_path(gateway, story.owner, slow);
+            story.is_restless = is_restless;
             let history = story.send(vec![Step::Put(0); 2], 1, |world, sent| {
                 world.run_for(Duration::from_millis(if sent == 1 { 100 } else { 4_000 }));
             })?;
@@ -142,6 +156,33 @@ pub fn a_pipeline_keeps_its_order_at_a_kill() -> Outcome {
             return Err("the kill has met no write".into());
         }
         all_succeed(&history[history.len() - 20..])
+    })
+}
+
+/// A client moves between the shards and two spare threads after every fourth request, beside a rival.
+#[cfg(test)]
+fn a_moving_client_keeps_its_order() -> Outcome {
+    play(&[Via::Other, Via::Owner], |story| {
+        (story.is_restless, story.world.spare_threads) = (true, 2);
+        all_succeed(&story.read_beside_rival(|_, _| {})?)?;
+        let (world, node) = (&story.world, story.connection.node);
+        let spare = world.core(node, world.setup().shards);
+        let requests = spare.map_or(0, |it| {
+            it.counters().mailbox_hops
+                + it.counters()
+                    .latencies
+                    .requests()
+                    .counts()
+                    .iter()
+                    .sum::<u64>()
+        });
+        match world.moves > 30 && requests > 0 {
+            true => Ok(()),
+            false => Err(format!(
+                "{} moves, {requests} requests on a spare thread",
+                world.moves
+            )),
+        }
     })
 }
 
@@ -192,6 +233,8 @@ struct Story {
     connection: Connection,
     /// The steps that a client of the owner sends beside the next pipeline, on the same keys.
     rival_steps: Vec<Step>,
+    /// Whether the client waits for the answers to each portion of its steps, and then moves to another thread.
+    is_restless: bool,
     dice: Dice,
 }
 
@@ -242,6 +285,7 @@ impl Story {
                 number: 0,
             },
             rival_steps: Vec::new(),
+            is_restless: false,
             dice: Dice::new(seed),
         };
         all_succeed(&story.send(vec![Step::Run], 1, |_, _| {})?)?;
@@ -300,7 +344,7 @@ impl Story {
         between: impl Fn(&mut World, usize),
     ) -> Result<Vec<(Step, End)>, String> {
         self.connection.number += 1;
-        let (world, connection, count) = (&mut self.world, self.connection, steps.len());
+        let (world, mut connection, count) = (&mut self.world, self.connection, steps.len());
         let mut pipeline = Pipeline::new(connection.number, world.setup().slots[0], steps, false);
         let (mut sent, limit) = (0, world.now() + PATIENCE);
         let mut rival = pipeline.rival(std::mem::take(&mut self.rival_steps));
@@ -310,8 +354,12 @@ impl Story {
             number: RIVAL,
         };
         while !pipeline.has_ended() || !rival.has_ended() {
-            let is_sending = sent < count;
-            sent += portion;
+            let waits = self.is_restless && !pipeline.is_between_requests();
+            if self.is_restless && !waits && sent > 0 {
+                world.move_client(&mut connection);
+            }
+            let is_sending = sent < count && !waits;
+            sent += if waits { 0 } else { portion };
             rival.give(of_rival, sent / portion, |it| world.ask_on(of_rival, it));
             pipeline.give(connection, sent, |request| {
                 world.ask_on(connection, request)
@@ -400,6 +448,16 @@ mod tests {
     #[test]
     fn a_late_write_does_not_replace_the_next_one() {
         assert_eq!(super::a_late_write_does_not_replace_the_next_one(), Ok(()));
+    }
+
+    #[test]
+    fn a_client_does_not_move_past_its_late_write() {
+        assert_eq!(super::a_client_does_not_move_past_its_late_write(), Ok(()));
+    }
+
+    #[test]
+    fn a_moving_client_keeps_its_order() {
+        assert_eq!(super::a_moving_client_keeps_its_order(), Ok(()));
     }
 
     #[test]
