@@ -51,6 +51,10 @@ pub enum Measure {
     GeneratorCpuPerRequest,
     /// Processor time of all server processes over wall time.
     ServerCpuShare,
+    /// Processor time on the threads of the shards for each answered request.
+    ShardCpuPerRequest,
+    /// That time as a share of the time on all worker threads.
+    ShardCpuShare,
     /// Resident memory gained for each record, without key and value.
     ResidentOverhead,
     /// The same by the node's own accounting.
@@ -126,6 +130,7 @@ impl Measure {
         match self {
             Self::CpuPerRequest
             | Self::GeneratorCpuPerRequest
+            | Self::ShardCpuPerRequest
             | Self::P50
             | Self::P90
             | Self::P99
@@ -149,6 +154,7 @@ impl Measure {
             Self::ServerCpuShare => "% of a core",
             Self::ResidentOverhead | Self::AccountedOverhead => "B/record",
             Self::SupersededShare
+            | Self::ShardCpuShare
             | Self::RefusedShare
             | Self::UnansweredShare
             | Self::WrongOwnerShare => "%",
@@ -185,6 +191,8 @@ impl Measure {
             Self::ForecastNoise => "forecast_noise",
             Self::GeneratorCpuPerRequest => "generator_cpu_per_request",
             Self::ServerCpuShare => "server_cpu_share",
+            Self::ShardCpuPerRequest => "shard_cpu_per_request",
+            Self::ShardCpuShare => "shard_cpu_share",
             Self::ResidentOverhead => "resident_overhead",
             Self::AccountedOverhead => "accounted_overhead",
             Self::GetP50 => "get_p50",

@@ -9,6 +9,7 @@ pub(crate) mod log_watch;
 mod meter;
 pub mod overlays;
 mod round;
+mod shard_time;
 pub mod smoke;
 mod span;
 mod stall;

@@ -13,6 +13,7 @@
 //! costs = false                  # true: count mails, wakes, packets, syncs and memory of rings,
 //!                                # while idle and under `resp` loads
 //! wakes = false                  # true: count the wakes of all subjects' threads, and mailed requests
+//! shard_time = false             # true: measure the processor time on the threads of a ring's shards
 //! valkey_benchmark = false       # true: as with `--client valkey-benchmark`
 //!
 //! [[subject]]
@@ -35,7 +36,7 @@
 //!                                # Redis clients use TLS with `client_cert`, or with valkey's `tls-replication`
 //! nodes = 1                      # valkey: primaries. The following fields are only for a ring
 //! build = "../old/target/release" # folder with another `chordite` than the run's
-//! shards = 1                     # 0: left to `settings`, such as `shards = "cores"`
+//! shards = 1                     # 0: left to `settings`, such as `shards = "auto", threads = "8"`
 //! apart = false                  # true: each node is alone in a ring of its own
 //! fresh = false                  # true: a new ring for every turn instead of one for all rounds
 //! descriptors = 1024             # limit of each node; left out: the system's limit
@@ -146,6 +147,9 @@ pub(crate) struct Scenario {
     /// Whether it counts the wakes of all subjects' threads.
     #[serde(default)]
     pub wakes: bool,
+    /// Whether it measures the processor time on the threads of the shards.
+    #[serde(default)]
+    pub shard_time: bool,
     /// Whether that client sends all loads that it can, whatever the command line says.
     #[serde(default)]
     pub valkey_benchmark: bool,

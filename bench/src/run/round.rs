@@ -17,7 +17,7 @@ use super::benchmarked::Benchmarked;
 use super::meter::Meter;
 use super::steps::Steps;
 use super::turn::{Findings, Given, Turns};
-use super::{volume_writes, wakes};
+use super::{shard_time, volume_writes, wakes};
 use crate::binaries::Binaries;
 use crate::measure::{self, Figures, Measure};
 use crate::report::costs::{Cost, Counts, Threads};
@@ -222,6 +222,8 @@ impl<'a> Round<'a> {
             .wakes
             .then(|| wakes::read(running))
             .transpose()?;
+        let busy = (self.turns.scenario.shard_time).then(|| shard_time::read(running));
+        let busy = busy.transpose()?;
         let meter = self.meter(running, load)?;
         let written = volume_writes::read(running);
         let mut found = match self.benchmarked(running, load) {
@@ -251,12 +253,16 @@ impl<'a> Round<'a> {
             Some(Err(error)) => found.limits.push(format!("{error:#}")),
         }
         let mut costs = Counts::new();
-        if let Some(rate) = found.figures.get(&Measure::Rate) {
+        if let Some(rate) = found.figures.get(&Measure::Rate).copied() {
             let seconds = match self.benchmarked(running, load) {
                 Some(turn) => turn.seconds().ceil(),
                 None => self.plan.scenario.seconds + load.warmup,
             };
             costs = volume_writes::of_requests(&written, rate * seconds);
+            if let Some(first) = busy {
+                let figures = shard_time::since(first, running, rate * seconds)?;
+                found.figures.extend(figures);
+            }
             if let Some(first) = counts {
                 costs.extend(wakes::since(&first, running, rate * seconds)?);
             }

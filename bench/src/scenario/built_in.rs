@@ -35,6 +35,7 @@ const ALL: &[(&str, &str)] = scenarios![
     "replicated",
     "scale",
     "sizes",
+    "threads",
     "tls",
     "training",
     "two_shards",
