@@ -15,6 +15,7 @@ mod large;
 pub(crate) mod libraries;
 mod long_replies;
 mod many_keys;
+mod moves;
 pub(crate) mod node_clients;
 mod old_maps;
 mod one_connection;

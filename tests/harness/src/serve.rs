@@ -296,7 +296,7 @@ impl Serve {
 }
 
 /// Adds a line to `settings`, and removes an older line with the same key.
-pub(crate) fn replace(settings: &mut Vec<String>, line: &str) {
+pub fn replace(settings: &mut Vec<String>, line: &str) {
     settings.retain(|old| key_of(old) != key_of(line));
     settings.push(line.to_owned());
 }

@@ -10,7 +10,7 @@ use harness::certs::Authority;
 use harness::deadline::{self, secs};
 use harness::hosts::Hosts;
 use harness::resp::{Client, Pipeline, Reply};
-use harness::serve::Plan;
+use harness::serve::{self, Plan};
 use harness::test_slots::Permit;
 use harness::{binaries, endpoint, namespace, skip, usage, workdir};
 
@@ -55,14 +55,15 @@ fn the_defaults_for_64_cores_keep_a_full_node_within_its_limit() {
 }
 
 #[test]
-#[ignore = "long: fills three hosts six times"]
-fn the_formula_for_memory_holds_with_1_16_and_64_shards() {
+#[ignore = "long: fills three hosts eight times"]
+fn the_formula_for_memory_holds_with_1_16_and_64_threads() {
     if !can_limit() {
         return;
     }
     // The formula has the least margin with the smallest default for these shards.
-    for (shards, memory_mib) in [(1, 102), (16, 144), (64, 576)] {
+    for (threads, shards, memory_mib) in [(1, 1, 102), (16, 16, 144), (64, 64, 576), (64, 8, 102)] {
         let sizes = Sizes {
+            threads,
             shards,
             memory_max: memory_mib << 20,
             buffers_max: 32 << 20,
@@ -97,8 +98,12 @@ fn peak_bytes(sizes: Sizes, limit_mib: Option<u64>, value_bytes: usize) -> u64 {
     let program = program(limit_mib);
     let start = |hosts: &mut Hosts, shards: u8| {
         let settings = &mut hosts.plans[0].settings;
-        settings.retain(|it| !it.starts_with("shards"));
-        settings.push(format!("shards = {shards}"));
+        serve::replace(settings, &format!("shards = {shards}"));
+        serve::replace(settings, &format!("threads = {}", sizes.threads));
+        if sizes.threads > sizes.shards {
+            // Each spare thread starts, and has its part of the load.
+            serve::replace(settings, "balancing = rotate");
+        }
         // This lets `launch` write the file again.
         let _ = fs::remove_file(hosts.plans[0].ini_path());
         hosts.launch(0, &program);
@@ -111,6 +116,9 @@ fn peak_bytes(sizes: Sizes, limit_mib: Option<u64>, value_bytes: usize) -> u64 {
     write_until_refused(&hosts, sizes, value_bytes);
     fill_buffers(&hosts, sizes, value_bytes);
     let full = peak(&hosts);
+    let page = hosts.page(0, "/metrics").expect("the node answers").body;
+    let running = http_client::metrics::values(&page, "chordite_thread_connections");
+    assert_eq!(running.count(), usize::from(sizes.threads));
     let [restart, resharding] = [sizes.shards, (sizes.shards / 2).max(2)].map(|shards| {
         hosts.kill([0]);
         start(&mut hosts, shards);
