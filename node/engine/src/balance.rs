@@ -30,6 +30,8 @@ pub enum Policy {
 pub struct Load {
     /// Its processor time so far. A thread that waits for a processor or for the disk is not busy.
     pub busy: Duration,
+    /// The work for its connections since the last call, in any unit.
+    pub work: u64,
     /// Its connections that may move and have sent requests since the last call.
     pub active: usize,
     /// Whether it is spare, and has any connection that may move.
@@ -232,7 +234,9 @@ impl Balancer {
     }
 
     fn watch_shards(&mut self, now: Duration) {
-        let is_full = |it: &Seen| it.percent >= SHED_FROM && it.load.active <= 1;
+        let all_work = self.running.iter().map(|it| it.load.work).sum::<u64>();
+        let is_full =
+            |it: &Seen| it.percent >= SHED_FROM && it.load.work <= all_work / OWN_WORK_PART;
         let are_full =
             self.threads > self.shards && self.running[..self.shards].iter().all(is_full);
         self.full_since = are_full.then(|| self.full_since.unwrap_or(now));
@@ -301,4 +305,6 @@ const _: () = assert!(GATHER_BELOW < SHED_FROM && ROOM_BELOW + GAP_MIN <= SHED_F
 /// No thread gathers for so long after one has shed.
 const PATIENCE: Duration = Duration::from_secs(2);
 
+/// A shard is busy with keys alone if its own connections have at most the work of all divided by this.
+const OWN_WORK_PART: u64 = 16;
 const FULL_TIME: Duration = Duration::from_secs(5);

@@ -86,11 +86,17 @@ pub(crate) struct Admission {
 impl Admission {
     pub(crate) fn new(
         config: &Config,
+        thread: u8,
         claims: Claims,
         request_claims: Arc<AtomicUsize>,
         rate_limits: Arc<RateLimits>,
     ) -> Self {
-        let request_pool = RequestPool::new(request_claims, config.threads, config.requests_max);
+        let request_pool = RequestPool::new(
+            request_claims,
+            thread,
+            (config.threads, config.shards),
+            config.requests_max,
+        );
         let buffers = BufferPool::new(claims, (config.threads, config.shards), config.buffers_max);
         Self {
             requests: Rc::clone(&request_pool.share),

@@ -271,6 +271,9 @@ pub(crate) const ADMIN_DEADLINE: Duration = Duration::from_secs(15);
 /// The longest time for which a connection stops reading in order to move. That covers the writes of a slow disk.
 pub(crate) const MOVE_DEADLINE: Duration = Duration::from_millis(250);
 
+/// A connection that has missed that deadline stays for so long, so that further attempts cost its client little.
+pub(crate) const MOVE_PAUSE: Duration = Duration::from_secs(30);
+
 /// Time to finish client requests in flight at shutdown.
 pub(crate) const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
 

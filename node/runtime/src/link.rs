@@ -122,7 +122,10 @@ impl Links {
                 race(time::sleep(Duration::from_secs(1)), self.closing.opened()).await
         {
             spare.close_idle(&mut self.dialled.borrow_mut(), self.shell.read_clock());
-            race(self.shell.awake(), self.closing.opened()).await;
+            // The upkeep of Kademlia's buckets dials links even on a thread that rests.
+            if let Spare::Probed(_) = spare {
+                race(self.shell.awake(), self.closing.opened()).await;
+            }
         }
     }
 

@@ -1,28 +1,32 @@
-//! Mailboxes, through which the shards of a node send each other messages.
+//! Mailboxes, through which the threads of a node send each other messages.
 //!
-//! There is a channel for each ordered pair of shards. Mail is visible to the receiver at once, but a
+//! There is a channel for each ordered pair of threads. Mail is visible to the receiver at once, but a
 //! sleeping receiver is woken only by [`MailPort::flush`], once a turn. If too much mail waits in the
-//! channel, the sender gets further mail back. Only mail for a shard that has ended is lost.
+//! channel, the sender gets further mail back. Only mail for a thread that has ended is lost.
 //!
-//! The waker of the runtime wakes a sleeping shard: monoio's `sync` feature does that with an
-//! eventfd. A message and its answer between sleeping shards take 11 µs. With an eventfd of our own
-//! it would be 9 µs (`bench/benches/mailbox.rs`), but reading it would block a shard in epoll mode.
+//! The waker of the runtime wakes a sleeping thread: monoio's `sync` feature does that with an
+//! eventfd. A message and its answer between sleeping threads take 11 µs. With an eventfd of our own
+//! it would be 9 µs (`bench/benches/mailbox.rs`), but reading it would block a thread in epoll mode.
 
 use std::cell::Cell;
 use std::future::poll_fn;
-use std::sync::atomic::{AtomicBool, Ordering, fence};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 
-/// One shard's access to all mailboxes. It belongs to the shard's thread. Each item is the mail of
+/// One thread's access to all mailboxes. It belongs to the thread. Each item is the mail of
 /// one turn.
 pub struct MailPort<M> {
-    shard: u8,
-    /// The channel to each shard, and whether it has got mail since the last flush.
-    outboxes: Vec<(Sender<M>, Cell<bool>)>,
+    thread: u8,
+    outboxes: Vec<Sender<M>>,
+    /// A bit for each thread that has got mail since the last flush.
+    fresh: Cell<u64>,
     inboxes: Vec<Receiver<M>>,
+    /// Only so many of the first threads have ever sent mail. Most spare threads never start, and each turn looks into
+    /// the inboxes several times.
+    senders: Arc<AtomicUsize>,
     /// The inbox to look into first. It changes, so that every inbox has its turn.
     turn: Cell<usize>,
     /// So many mails in a channel are no backlog yet.
@@ -32,7 +36,7 @@ pub struct MailPort<M> {
     streak: Cell<usize>,
     /// The number of mails sent, each the mail of a turn.
     sent: Cell<u64>,
-    /// The number of sleeping shards that a flush has woken.
+    /// The number of sleeping threads that a flush has woken.
     wakes: Cell<u64>,
 }
 
@@ -40,7 +44,7 @@ pub struct MailPort<M> {
 #[derive(Debug)]
 pub struct Undelivered<M>(pub M);
 
-/// Whether a shard's thread may be asleep, and the waker that wakes it.
+/// Whether a thread may be asleep, and the waker that wakes it.
 #[derive(Default)]
 #[repr(align(128))]
 struct SleepState {
@@ -48,18 +52,22 @@ struct SleepState {
     waker: Mutex<Option<Waker>>,
 }
 
-/// The ports of a node's shards, in their order.
+/// The ports of a node's threads, in their order.
 #[must_use]
-pub fn ports<M: Send>(shards: u8) -> Vec<MailPort<M>> {
-    with_usual(shards, USUAL_MAILS)
+pub fn ports<M: Send>(threads: u8) -> Vec<MailPort<M>> {
+    with_usual(threads, USUAL_MAILS)
 }
 
-fn with_usual<M: Send>(shards: u8, usual: usize) -> Vec<MailPort<M>> {
-    let sleep_states: Arc<[SleepState]> = (0..shards).map(|_| SleepState::default()).collect();
-    let mut ports = Vec::from_iter((0..shards).map(|shard| MailPort {
-        shard,
+fn with_usual<M: Send>(threads: u8, usual: usize) -> Vec<MailPort<M>> {
+    let sleep_states: Arc<[SleepState]> = (0..threads).map(|_| SleepState::default()).collect();
+    assert!(u32::from(threads) <= u64::BITS, "each thread has a bit");
+    let senders = Arc::default();
+    let mut ports = Vec::from_iter((0..threads).map(|thread| MailPort {
+        thread,
         outboxes: Vec::new(),
+        fresh: Cell::new(0),
         inboxes: Vec::new(),
+        senders: Arc::clone(&senders),
         turn: Cell::new(0),
         usual,
         sleep_states: Arc::clone(&sleep_states),
@@ -70,7 +78,7 @@ fn with_usual<M: Send>(shards: u8, usual: usize) -> Vec<MailPort<M>> {
     for from in 0..ports.len() {
         for to in 0..ports.len() {
             let (sender, receiver) = unbounded();
-            ports[from].outboxes.push((sender, Cell::new(false)));
+            ports[from].outboxes.push(sender);
             ports[to].inboxes.push(receiver);
         }
     }
@@ -78,11 +86,11 @@ fn with_usual<M: Send>(shards: u8, usual: usize) -> Vec<MailPort<M>> {
 }
 
 impl<M> MailPort<M> {
-    /// Sends mail to shard `to`, after all earlier mail for it. If that shard sleeps, it gets the
+    /// Sends mail to thread `to`, after all earlier mail for it. If that thread sleeps, it gets the
     /// mail after [`MailPort::flush`].
     pub fn send(&self, to: u8, mail: M) -> Result<(), Undelivered<M>> {
-        assert_ne!(to, self.shard, "a shard does not write to itself");
-        if self.outboxes[usize::from(to)].0.len() >= self.usual + BACKLOG_MAX {
+        assert_ne!(to, self.thread, "a thread does not write to itself");
+        if self.outboxes[usize::from(to)].len() >= self.usual + BACKLOG_MAX {
             return Err(Undelivered(mail));
         }
         self.insist(to, mail);
@@ -91,21 +99,25 @@ impl<M> MailPort<M> {
 
     /// Sends mail like [`MailPort::send`], but keeps it when there is no room.
     pub fn insist(&self, to: u8, mail: M) {
-        let (sender, is_fresh) = &self.outboxes[usize::from(to)];
-        is_fresh.set(sender.send(mail).is_ok());
-        self.sent.set(self.sent.get() + 1);
+        if self.sent.replace(self.sent.get() + 1) == 0 {
+            let count = usize::from(self.thread) + 1;
+            self.senders.fetch_max(count, Ordering::SeqCst);
+        }
+        let is_sent = self.outboxes[usize::from(to)].send(mail).is_ok();
+        self.fresh.update(|it| it | u64::from(is_sent) << to);
     }
 
-    /// Wakes the sleeping shards that got mail since the last flush. Call this once a turn.
+    /// Wakes the sleeping threads that got mail since the last flush. Call this once a turn.
     pub fn flush(&self) {
-        for ((_, is_fresh), sleep_state) in self.outboxes.iter().zip(&*self.sleep_states) {
-            if is_fresh.take() && sleep_state.wake() {
-                self.wakes.set(self.wakes.get() + 1);
-            }
+        let mut fresh = self.fresh.take();
+        while fresh != 0 {
+            let has_woken = self.sleep_states[fresh.trailing_zeros() as usize].wake();
+            self.wakes.update(|it| it + u64::from(has_woken));
+            fresh &= fresh - 1;
         }
     }
 
-    /// Waits for the next mail. The sending shards take turns. After some hundred mails in a row,
+    /// Waits for the next mail. The sending threads take turns. After some hundred mails in a row,
     /// other tasks run first. The future can be dropped at any time without losing mail.
     pub async fn recv(&self) -> M {
         poll_fn(|context| self.poll_recv(context)).await
@@ -128,20 +140,20 @@ impl<M> MailPort<M> {
         Poll::Pending
     }
 
-    /// Notes that the shard's thread is awake. Others need not wake it, because it looks for mail
+    /// Notes that the thread is awake. Others need not wake it, because it looks for mail
     /// before it sleeps.
     pub(crate) fn stay_awake(&self) {
         self.sleep_state().is_asleep.store(false, Ordering::Relaxed);
     }
 
-    /// Notes that the shard's thread may sleep from now on. If mail has arrived in the meantime,
+    /// Notes that the thread may sleep from now on. If mail has arrived in the meantime,
     /// wakes the task that receives it.
     pub(crate) fn may_sleep(&self) {
         self.sleep_state().is_asleep.store(true, Ordering::Relaxed);
-        // Pairs with the fence of a shard that wakes others: either this shard sees the mail below, or the
-        // other one sees that this shard sleeps.
+        // Pairs with the fence of a thread that wakes others: either this thread sees the mail below, or the
+        // other one sees that this thread sleeps.
         fence(Ordering::SeqCst);
-        if self.inboxes.iter().any(|it| !it.is_empty()) {
+        if self.used_inboxes().iter().any(|it| !it.is_empty()) {
             self.sleep_state().wake();
         }
     }
@@ -149,7 +161,7 @@ impl<M> MailPort<M> {
     /// The next mail, if there is any.
     pub fn try_recv(&self) -> Option<M> {
         let (turn, streak) = (self.turn.get(), self.streak.take() + 1);
-        let mut senders = (turn..self.inboxes.len()).chain(0..turn);
+        let mut senders = (turn..self.used_inboxes().len()).chain(0..turn);
         let from = senders.find(|it| !self.inboxes[*it].is_empty())?;
         let mail = self.inboxes[from].try_recv().ok()?;
         self.streak.set(streak);
@@ -162,25 +174,29 @@ impl<M> MailPort<M> {
         Some(mail)
     }
 
-    /// The number of mails by which other shards are far behind. A waiting task is woken when one catches up.
+    /// The number of mails by which other threads are far behind. A waiting task is woken when one catches up.
     #[must_use]
     #[cfg(test)]
     pub(crate) fn backlog(&self) -> usize {
-        let waiting = self.outboxes.iter().map(|(it, _)| it.len());
+        let waiting = self.outboxes.iter().map(Sender::len);
         waiting.map(|it| it.saturating_sub(self.usual)).sum()
     }
 
-    /// The numbers of mails that this shard has sent, and of times that it woke another shard for them.
+    /// The numbers of mails that this thread has sent, and of times that it woke another thread for them.
     pub(crate) fn counts(&self) -> (u64, u64) {
         (self.sent.get(), self.wakes.get())
     }
 
+    fn used_inboxes(&self) -> &[Receiver<M>] {
+        &self.inboxes[..self.senders.load(Ordering::Relaxed)]
+    }
+
     fn sleep_state(&self) -> &SleepState {
-        &self.sleep_states[usize::from(self.shard)]
+        &self.sleep_states[usize::from(self.thread)]
     }
 }
 
-/// A shard that has ended is not woken any more.
+/// A thread that has ended is not woken any more.
 impl<M> Drop for MailPort<M> {
     fn drop(&mut self) {
         self.stay_awake();
@@ -189,7 +205,7 @@ impl<M> Drop for MailPort<M> {
 }
 
 impl SleepState {
-    /// Wakes the shard if it sleeps, and returns whether it did.
+    /// Wakes the thread if it sleeps, and returns whether it did.
     fn wake(&self) -> bool {
         fence(Ordering::SeqCst);
         let was_asleep =
@@ -209,7 +225,7 @@ impl SleepState {
 const USUAL_MAILS: usize = 1024;
 /// The most mails beyond these that wait in one channel.
 const BACKLOG_MAX: usize = 64 * 1024;
-/// Items received from one shard before the next one has its turn.
+/// Items received from one thread before the next one has its turn.
 const TURN_MAILS: usize = 32;
 
 /// Items received in a row before other tasks run.
@@ -219,7 +235,6 @@ const _: () = assert!(STREAK_MAX.is_multiple_of(TURN_MAILS));
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::AtomicUsize;
     use std::sync::mpsc;
     use std::task::Wake;
     use std::thread;

@@ -466,7 +466,7 @@ fn thread_plans(config: &Config, count: u8) -> Result<Vec<ThreadPlan>, ServeErro
     let threads = usize::from(count);
     // Pin only threads that poll: a pinned thread waits whenever another one has its CPU. The node
     // also has to use every CPU, or several nodes on one host would all take the same first CPUs.
-    let is_pinned = config.busy_poll_us > 0 && threads == cpus.len();
+    let is_pinned = config.busy_poll_us > 0 && usize::from(config.shards) == cpus.len();
     let mut busy_poll = Duration::from_micros(u64::from(config.busy_poll_us));
     if !busy_poll.is_zero() && threads > cpus.len() {
         let cpus = cpus.len();

@@ -200,6 +200,7 @@ impl Shell {
             deadlines: Deadlines::default(),
             admission: Admission::new(
                 config,
+                ports.number,
                 ports.claims,
                 ports.request_claims,
                 ports.rate_limits,

@@ -74,6 +74,7 @@ impl Node {
         let own = || self.connections.iter().filter(|it| it.0 == thread);
         Load {
             busy: self.busy[thread],
+            work: own().map(|it| it.1).sum(),
             active: own().filter(|it| it.1 > 0).count(),
             has_guests: thread >= self.key_work.len() && own().count() > 0,
         }
@@ -142,6 +143,7 @@ fn a_connection_that_fills_a_thread_stays_and_the_others_leave() {
     node.run(10_000);
     assert_eq!((node.work(0), node.work(1)), (1_000, 90));
     assert_eq!((node.run(60_000), node.busy.len()), (0, 2));
+    assert_eq!(node.balancer.limited_at(), None);
 }
 
 #[test]

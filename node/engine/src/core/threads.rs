@@ -48,7 +48,7 @@ impl Core {
         self.running.0
     }
 
-    /// Mails the next spare thread all that shard 0 has told the others so far, and tells these of it. That thread has to
+    /// Mails the next spare thread the formats, the time and the ring, and tells the other threads of it. That thread has to
     /// handle this mail before its first request.
     pub fn add_thread(&mut self, now: Now) {
         assert_eq!(self.config.thread, 0, "only shard 0 knows the ring");

@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::share::Share;
 use crate::limits::REST_MIN;
 
-/// The bytes that the HTTP servers of a node use, and its shards beyond their reserves.
+/// The bytes that the HTTP servers of a node use, and its threads beyond their reserves.
 #[derive(Clone, Default)]
 pub(crate) struct Claims(Arc<Sums>);
 
@@ -40,7 +40,7 @@ impl Claims {
         self.0.of_http.load(Ordering::Relaxed)
     }
 
-    /// Whether any memory is left beside the claims and the shards' reserves.
+    /// Whether any memory is left beside the claims and the threads' reserves.
     pub(crate) fn leave_room(&self, buffers_max: u64) -> bool {
         (self.0.all.load(Ordering::Relaxed) as u64)
             < buffers_max - buffers_max / RESERVE_PART as u64
@@ -55,9 +55,9 @@ impl Drop for Claim {
     }
 }
 
-/// One shard's access to `buffers_max`.
+/// One thread's access to `buffers_max`.
 pub(crate) struct BufferPool {
-    /// The memory of this shard's connections. [`BufferPool::balance`] sets its limit.
+    /// The memory of this thread's connections. [`BufferPool::balance`] sets its limit.
     pub(crate) share: Rc<Share>,
     claims: Claims,
     own_claim: Cell<usize>,
@@ -74,7 +74,7 @@ pub(crate) struct BufferPool {
     swept_at: Cell<Duration>,
 }
 
-/// Lets one client of a shard finish its request or get its answer although no memory is free. Clients
+/// Lets one client of a thread finish its request or get its answer although no memory is free. Clients
 /// that fill the memory would otherwise wait for each other.
 pub(crate) type Overdraft = Rc<()>;
 
@@ -117,7 +117,7 @@ impl BufferPool {
         self.equal_part.get()
     }
 
-    /// Tells the other shards how much this one uses, and takes the rest as its limit.
+    /// Tells the other threads how much this one uses, and takes the rest as its limit.
     pub(crate) fn balance(&self) {
         let reserve = self.reserve.get();
         let claim = self.share.taken().saturating_sub(reserve) / CLAIM_BYTES * CLAIM_BYTES;

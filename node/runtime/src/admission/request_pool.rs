@@ -1,5 +1,6 @@
 //! Divides `requests_max` among the threads as their clients need it, because all connections may be on one thread. Each
-//! thread keeps a reserve, and may use the requests that no other thread has claimed.
+//! shard keeps a reserve, and any thread may use the requests that no other one has claimed. A spare thread keeps none,
+//! because most never start.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -15,11 +16,13 @@ pub(crate) struct RequestPool {
     /// The requests of this thread's clients. [`RequestPool::balance`] sets its limit.
     pub(crate) share: Rc<Share>,
     threads: usize,
+    shards: usize,
+    is_spare: bool,
     /// The node's limit divided by the threads.
     equal_part: Cell<usize>,
-    /// The part that this thread always has. It has room for a request of any size.
+    /// The part that this thread has without a claim.
     reserve: Cell<usize>,
-    /// The rest of the node's limit, beside the reserves of all threads.
+    /// The rest of the node's limit, beside the reserves of all shards.
     common: Cell<usize>,
     own_claim: Cell<usize>,
     /// The sum of the claims of all threads.
@@ -27,10 +30,17 @@ pub(crate) struct RequestPool {
 }
 
 impl RequestPool {
-    pub(crate) fn new(claims: Arc<AtomicUsize>, threads: u8, requests_max: usize) -> Self {
+    pub(crate) fn new(
+        claims: Arc<AtomicUsize>,
+        thread: u8,
+        (threads, shards): (u8, u8),
+        requests_max: usize,
+    ) -> Self {
         let pool = Self {
             share: Share::new(0),
             threads: threads.into(),
+            shards: shards.into(),
+            is_spare: thread >= shards,
             equal_part: Cell::default(),
             reserve: Cell::default(),
             common: Cell::default(),
@@ -45,9 +55,9 @@ impl RequestPool {
         let part = requests_max / self.threads;
         let reserve = (part / RESERVE_PART).max(REQUESTS_PER_SLICE);
         self.equal_part.set(part);
-        self.reserve.set(reserve);
+        self.reserve.set(if self.is_spare { 0 } else { reserve });
         self.common
-            .set(requests_max.saturating_sub(reserve * self.threads));
+            .set(requests_max.saturating_sub(reserve * self.shards));
         self.balance(0);
     }
 
@@ -63,12 +73,13 @@ impl RequestPool {
             self.claims.fetch_add(change, Relaxed);
         }
         let others = self.claims.load(Relaxed) - claim;
-        self.share
-            .set_max(reserve + self.common.get().saturating_sub(others));
+        let limit = reserve + self.common.get().saturating_sub(others);
+        // Each thread needs room for a request of any size.
+        self.share.set_max(limit.max(REQUESTS_PER_SLICE));
     }
 }
 
-/// A thread's reserve is its equal part divided by this.
+/// A shard's reserve is its equal part divided by this.
 const RESERVE_PART: usize = 8;
 
 #[cfg(test)]
@@ -84,15 +95,18 @@ mod tests {
                 pool.balance(waiting);
                 part.set(waiting.min(pool.share.max()));
                 pool.balance(waiting);
-                assert!(threads.iter().map(|it| it.1.held()).sum::<usize>() <= requests_max);
+                let spares = threads[..busy].iter().filter(|it| it.0.is_spare).count();
+                let held = threads.iter().map(|it| it.1.held()).sum::<usize>();
+                assert!(held <= requests_max + spares * REQUESTS_PER_SLICE);
             }
         }
         threads[..busy].iter().map(|(_, it)| it.held()).collect()
     }
 
-    fn threads(count: u8, requests_max: usize) -> Vec<(RequestPool, Part)> {
+    fn threads(count: u8, shards: u8, requests_max: usize) -> Vec<(RequestPool, Part)> {
         let claims = Arc::default();
-        let pools = (0..count).map(|_| RequestPool::new(Arc::clone(&claims), count, requests_max));
+        let pools = (0..count)
+            .map(|it| RequestPool::new(Arc::clone(&claims), it, (count, shards), requests_max));
         pools
             .map(|it| (Part::of(&it.share), it))
             .map(|(part, it)| (it, part))
@@ -101,20 +115,21 @@ mod tests {
 
     #[test]
     fn a_lone_busy_thread_gets_all_but_the_reserves() {
-        for (count, requests_max, wanted) in [
-            (1, 64, 64),
-            (2, 1_600, 1_500),
-            (16, 800, 320),
-            (64, 32_768, 28_736),
+        for (count, shards, requests_max, wanted) in [
+            (1, 1, 64, 64),
+            (2, 2, 1_600, 1_500),
+            (16, 16, 800, 320),
+            (64, 2, 800, 768),
+            (64, 8, 32_768, 32_320),
         ] {
-            let threads = threads(count, requests_max);
+            let threads = threads(count, shards, requests_max);
             assert_eq!(compete(&threads, 1, requests_max), [wanted]);
         }
     }
 
     #[test]
     fn each_later_thread_gets_at_least_an_equal_part() {
-        let threads = threads(16, 12_800);
+        let threads = threads(16, 4, 12_800);
         for busy in [1, 2, 16, 1] {
             let held = compete(&threads, busy, 12_800);
             assert!(held.iter().all(|it| *it >= 800), "{held:?}");

@@ -80,6 +80,7 @@ pub(crate) struct ApiConnections {
     pub(super) splits_multi: Cell<bool>,
     pub(super) memory_max: Cell<u64>,
     pub(super) eviction: Eviction,
+    pub(super) has_log: bool,
 }
 
 #[derive(Default)]
@@ -153,6 +154,7 @@ impl ApiConnections {
             splits_multi: config.splits_multi.into(),
             memory_max: config.memory_max.into(),
             eviction: config.eviction,
+            has_log: config.data_dir.is_some(),
         }
     }
 
@@ -170,20 +172,23 @@ impl ApiConnections {
         self.splits_multi.set(config.splits_multi);
         self.memory_max.set(config.memory_max);
         let former = self.tls.replace(tls);
-        if self.tls.borrow().as_ref().and_then(ServerTls::trust)
-            != former.as_ref().and_then(ServerTls::trust)
-        {
-            let places = self.places.borrow();
-            let distrusted = places.iter().filter(|(_, it)| self.distrusts(it));
-            distrusted.for_each(|(_, it)| it.end());
+        for (_, connection) in self.places.borrow().iter() {
+            if self.has_lost_trust(connection, former.as_ref()) {
+                connection.end();
+            }
         }
     }
 
-    /// Whether `client_ca` refuses the certificates of a Redis client.
-    pub(super) fn distrusts(&self, connection: &ApiConnection) -> bool {
+    /// Whether `client_ca` differs from that of the `former` settings, and refuses the certificates of a Redis client.
+    pub(super) fn has_lost_trust(
+        &self,
+        connection: &ApiConnection,
+        former: Option<&ServerTls>,
+    ) -> bool {
         let tls = self.tls.borrow();
         let trust = tls.as_ref().and_then(ServerTls::trust);
-        connection.speaks_resp() && trust.is_some_and(|it| !it.accepts(&connection.chain.borrow()))
+        let new = trust.filter(|it| former.and_then(ServerTls::trust) != Some(it));
+        connection.speaks_resp() && new.is_some_and(|it| !it.accepts(&connection.chain.borrow()))
     }
 
     /// The certificate for clients that have to use TLS.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use engine::balance::{self, Load, Order, Part};
 use monoio::time;
+use proto::server_tls::ServerTls;
 
 use super::connection::{ApiConnection, Origin, Protocol};
 use super::connections::ApiConnections;
@@ -23,7 +24,7 @@ use crate::count::bump;
 use crate::io::deadlines::Watchdog;
 use crate::io::notify::{First, race};
 use crate::io::receive_buffer::ReceiveBuffer;
-use crate::limits::{MOVE_DEADLINE, RECEIVE_BYTES_MAX};
+use crate::limits::{MOVE_DEADLINE, MOVE_PAUSE, RECEIVE_BYTES_MAX};
 
 /// The channels through which the threads of a node pass connections to each other. The limit of connections bounds them.
 #[derive(Clone)]
@@ -42,7 +43,8 @@ struct Moving {
     stream: TcpStream,
     from: SocketAddr,
     tls: Option<MovedTls>,
-    chain: proto::tls::Chain,
+    /// The client's certificates, and the settings that have trusted them.
+    chain: (proto::tls::Chain, Option<ServerTls>),
     buffer: ReceiveBuffer,
     /// `None` for a client of the DHT API.
     redis: Option<(MovedSession, Vec<u8>, u8)>,
@@ -66,6 +68,8 @@ pub(super) struct Mobility {
     work: Cell<u64>,
     /// The thread to which it has to move.
     destination: Cell<Option<u8>>,
+    /// After a move that has failed, it is left alone until this time.
+    stays_until: Cell<Duration>,
 }
 
 impl Inboxes {
@@ -112,10 +116,14 @@ impl Moves {
 impl ApiConnections {
     /// The load of this thread. The next order chooses among the connections that it counts.
     pub(crate) fn measure(&self) -> Load {
+        let (now, mut all_work) = (self.shell.read_clock(), 0);
         let measure = |weak: Weak<ApiConnection>| {
             let connection = weak.upgrade()?;
             let work = connection.mobility.work.take();
-            connection.may_move().then_some((weak, work))
+            all_work += work;
+            // An order that it could not follow by now is out of date.
+            connection.mobility.destination.set(None);
+            connection.is_mobile(now).then_some((weak, work))
         };
         let measured = Vec::from_iter(self.moves.active.take().into_iter().filter_map(measure));
         let active = measured.len();
@@ -123,12 +131,13 @@ impl ApiConnections {
         let places = self.places.borrow();
         Load {
             busy: self.shell.busy_time(),
+            work: all_work,
             active,
-            has_guests: self.shell.is_spare && places.iter().any(|(_, it)| it.may_move()),
+            has_guests: self.shell.is_spare && places.iter().any(|(_, it)| it.may_move(now)),
         }
     }
 
-    /// Tells the connections of an order to move. Each does so when it has served its next receive.
+    /// Tells the connections of an order to move. Each does so after its next receive that leaves it between two commands.
     pub(crate) fn shed(&self, Order { to, part, .. }: Order) {
         let send = |connection: &ApiConnection| {
             connection.mobility.destination.set(Some(to));
@@ -139,9 +148,9 @@ impl ApiConnections {
         let mut chosen = self.moves.measured.take();
         match part {
             Part::All if self.shell.is_spare => {
-                let places = self.places.borrow();
-                let guests = places.iter().filter(|(_, it)| it.may_move());
-                return guests.for_each(|(_, it)| send(it));
+                let (places, now) = (self.places.borrow(), self.shell.read_clock());
+                let guests = places.iter().filter(|(_, it)| it.may_move(now));
+                guests.for_each(|(_, it)| send(it));
             }
             Part::All => {}
             Part::Percent(percent) => balance::choose(&mut chosen, percent, |it| it.1),
@@ -170,15 +179,22 @@ impl ApiConnections {
         connection: &ApiConnection,
         buffer: &ReceiveBuffer,
     ) -> Option<u8> {
-        let to = connection.mobility.destination.take()?;
-        let may_move = || {
-            connection.may_move()
+        let (shell, mobility) = (&self.shell, &connection.mobility);
+        let is_free = || {
+            !connection.has_transaction()
+                && connection.is_mobile(shell.now().mono)
                 && !self.closing.is_open()
-                && self.shell.input(|core, now| core.may_release_clients(now))
+                && shell.input(|core, now| core.may_release_clients(now))
         };
-        (buffer.unread().len() <= RECEIVE_BYTES_MAX && may_move()).then_some(())?;
+        (buffer.unread().len() <= RECEIVE_BYTES_MAX && is_free()).then_some(())?;
+        let to = mobility.destination.get()?;
         race(connection.quiet(), time::sleep(MOVE_DEADLINE)).await;
-        (connection.is_quiet() && may_move()).then_some(to)
+        mobility.destination.set(None);
+        let now = shell.now().mono;
+        if !connection.is_quiet() {
+            mobility.stays_until.set(now + MOVE_PAUSE);
+        }
+        (connection.may_move(now) && is_free()).then_some(to)
     }
 
     /// Sends a connection whose reader and writer have stopped to the thread `to`.
@@ -201,7 +217,7 @@ impl ApiConnections {
             stream,
             from,
             tls,
-            chain: connection.chain.take(),
+            chain: (connection.chain.take(), self.tls()),
             buffer,
             redis: meter.map(|it| (connection.session().pack(), it.name, it.command)),
             written: connection.written.take(),
@@ -237,7 +253,8 @@ impl ApiConnections {
             },
         );
         connection.queue.borrow_mut().meter = meter;
-        connection.chain.replace(moving.chain);
+        let (chain, former_tls) = moving.chain;
+        connection.chain.replace(chain);
         connection.received(0, moving.last_heard);
         let tls = moving.tls.map(MovedTls::unpack);
         if let Some(tls) = &tls {
@@ -245,7 +262,9 @@ impl ApiConnections {
         }
         bump(&self.counts.moves, 1);
         // A reload or the node's stop may have missed the connection on its way.
-        if connection.has_lost_rights(&self.users()) || self.distrusts(&connection) {
+        if connection.has_lost_rights(&self.users())
+            || self.has_lost_trust(&connection, former_tls.as_ref())
+        {
             connection.end();
         } else if self.closing.is_open() {
             connection.watchdog.closer().stop_reading();
@@ -267,13 +286,23 @@ impl ApiConnection {
         self.mobility.destination.get().is_some()
     }
 
-    /// Whether all its state can go along.
-    fn may_move(&self) -> bool {
-        let is_ready = match &self.protocol {
-            Protocol::Dht => true,
-            Protocol::Resp(session) => session.borrow().may_move(),
-        };
-        is_ready && !self.has_ended() && !self.is_closed.get() && !self.account.has_overdraft()
+    /// Whether it can probably move soon.
+    fn is_mobile(&self, now: Duration) -> bool {
+        !self.is_subscriber()
+            && !self.has_ended()
+            && !self.is_closed.get()
+            && self.mobility.stays_until.get() <= now
+    }
+
+    fn has_transaction(&self) -> bool {
+        self.speaks_resp() && self.session().has_transaction()
+    }
+
+    /// Whether all its state can go along, once its requests are answered.
+    fn may_move(&self, now: Duration) -> bool {
+        (!self.speaks_resp() || self.session().may_move())
+            && self.is_mobile(now)
+            && !self.account.has_overdraft()
     }
 }
 

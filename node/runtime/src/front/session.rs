@@ -200,9 +200,11 @@ async fn live(
         connection.is_leaving.set(true);
         connection.writer.notify();
         match written.await {
-            Ok(writer) => connections.send_away(to, (&connection, from), (reader, writer), buffer),
+            Ok(writer) if !connection.has_ended() => {
+                connections.send_away(to, (&connection, from), (reader, writer), buffer);
+            }
             // This node has ended the connection meanwhile.
-            Err(_) => connections.close(&connection),
+            _ => connections.close(&connection),
         }
         drop(connection);
         return shell.admission.buffers.balance();

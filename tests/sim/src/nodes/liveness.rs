@@ -315,11 +315,11 @@ impl Run {
                 })
             };
             let mut answer = put(self)?;
-            // With `minority = refuse`, a write that went into the cut is not sent again. Each shard
+            // With `minority = refuse`, a write that went into the cut is not sent again. Each thread
             // has a link of its own, and loses at most one write to it.
             let setup = &self.swarm.setup;
             for _ in 0..if setup.doubt.needs_majority {
-                setup.shards_of(node)
+                setup.shards_of(node) + self.world.spare_threads
             } else {
                 0
             } {

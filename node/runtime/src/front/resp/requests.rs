@@ -80,8 +80,10 @@ impl Turn<'_> {
 
     /// Whether a program can read wherever a plain read can.
     fn may_query(&self) -> bool {
+        // A spare thread has no memberships, so it cannot tell whether the host has partners.
+        let is_lone = || !self.core.is_spare() && !self.core.replica().has_partners();
         self.core.protocol().queries_every_slot()
-            || self.core.name_level().writes_format() && !self.core.replica().has_partners()
+            || self.core.name_level().writes_format() && is_lone()
     }
 
     /// Whether a program can answer a question about a value, so that the value need not travel.

@@ -216,7 +216,7 @@ pub(super) fn config(turn: &mut Turn<'_>) -> Done {
             .any(|pattern| glob::matches(&pattern.to_ascii_lowercase(), name))
     };
     let memory_max = turn.connections.memory_max.get();
-    let has_log = if turn.core.shard().has_log() {
+    let has_log = if turn.connections.has_log {
         "yes"
     } else {
         "no"

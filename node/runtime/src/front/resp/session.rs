@@ -118,10 +118,12 @@ impl Session {
             || self.group.is_some()
             || self.begun.is_some()
             || self.oversize.is_some();
-        !is_in_command
-            && self.transaction.is_none()
-            && matches!(self.watches, Watches::None)
-            && self.subscriptions.is_empty()
+        !is_in_command && !self.has_transaction() && self.subscriptions.is_empty()
+    }
+
+    /// Whether the client is in MULTI, or watches keys.
+    pub(in crate::front) const fn has_transaction(&self) -> bool {
+        self.transaction.is_some() || !matches!(self.watches, Watches::None)
     }
 
     pub(in crate::front) fn pack(&mut self) -> MovedSession {
