@@ -370,8 +370,8 @@ mod tests {
             heard.iter().sum::<u32>() == 2 * MAILS
         };
         for mail in 0..MAILS {
-            for to in (0..3).filter(|&to| to != port.shard) {
-                port.send(to, (port.shard, mail)).unwrap();
+            for to in (0..3).filter(|&to| to != port.thread) {
+                port.send(to, (port.thread, mail)).unwrap();
             }
             if mail % 29 == 0 {
                 port.flush();

@@ -281,6 +281,7 @@ mod tests {
         let config = Config::defaults();
         let admission = Admission::new(
             &config,
+            0,
             Claims::default(),
             Default::default(),
             RateLimits::new(&config),
