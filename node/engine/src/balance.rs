@@ -84,6 +84,8 @@ struct Seen {
     percent: u32,
     before: Option<u32>,
     has_moved: bool,
+    /// The moving average of `percent`.
+    mean: u32,
 }
 
 impl Balancer {
@@ -208,8 +210,8 @@ impl Balancer {
     fn gather(&mut self, from: usize, now: Duration) -> Option<Order> {
         let seen = self.running[from];
         (seen.load.active > 0 || seen.load.has_guests).then_some(())?;
-        let own = seen.lasting(u32::max)?;
-        let sum = |to: usize| Some((to, own + self.running[to].lasting(u32::max)?));
+        let own = seen.expected()?;
+        let sum = |to: usize| Some((to, own + self.running[to].expected()?));
         // Idle connections add no work, so they leave a spare thread in any case.
         let fits = |(_, sum): &(usize, u32)| *sum < self.gather_below || seen.is_idle();
         let (to, sum) = (0..from).filter_map(sum).find(fits)?;
@@ -250,9 +252,12 @@ impl Seen {
     fn update(&mut self, load: Load, elapsed: Duration) {
         let busy = load.busy.saturating_sub(self.load.busy);
         let percent = busy.as_micros() * 100 / elapsed.as_micros().max(1);
+        let (new, old) = (elapsed.as_micros(), MEAN_TIME.as_micros());
+        let mean = (percent.min(100) * new + u128::from(self.mean) * old) / (new + old);
         *self = Self {
             load,
             percent: percent.min(100) as u32,
+            mean: mean as u32,
             before: (!self.has_moved).then_some(self.percent),
             has_moved: false,
         };
@@ -261,6 +266,11 @@ impl Seen {
     /// Combines the last two intervals, so that a single burst or pause moves nothing.
     fn lasting(&self, combine: fn(u32, u32) -> u32) -> Option<u32> {
         Some(combine(self.percent, self.before?))
+    }
+
+    /// The busy share that a gathering has to count on. A few quiet intervals of a steady load do not lower it.
+    fn expected(&self) -> Option<u32> {
+        Some(self.lasting(u32::max)?.max(self.mean))
     }
 
     fn is_idle(&self) -> bool {
@@ -291,10 +301,12 @@ pub fn choose<T>(connections: &mut Vec<T>, percent: u32, work: impl Fn(&T) -> u6
 pub const BUSY_STEP: Duration = Duration::from_millis(20);
 
 const INTERVAL: Duration = Duration::from_millis(100);
+/// The weight of the past in a moving average, beside the length of the new interval.
+const MEAN_TIME: Duration = Duration::from_millis(300);
 
 /// A thread sheds from this busy share on, in percent. Its requests then wait for about as long as two others take.
 const SHED_FROM: u32 = 80;
-const GATHER_BELOW: u32 = 70;
+const GATHER_BELOW: u32 = 68;
 const ROOM_BELOW: u32 = 50;
 /// A smaller difference between two threads is not worth a move.
 const GAP_MIN: u32 = 25;

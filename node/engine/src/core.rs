@@ -27,7 +27,7 @@ pub mod room;
 mod seconding;
 #[cfg(test)]
 mod tests;
-pub(crate) mod threads;
+mod threads;
 mod time;
 pub mod visits;
 #[cfg(test)]
@@ -61,7 +61,6 @@ pub use self::builder::{Builder, Leases, StoredLevels};
 use self::effect::Effect;
 pub use self::frames::BrokenRule;
 use self::lazy::Lazy;
-use self::threads::Running;
 use super::counters::Counters;
 use super::gateway::Gateway;
 pub use super::gateway::OPERATIONS_MAX;
@@ -83,6 +82,7 @@ use crate::latency::Histogram;
 use crate::outbox::Outbox;
 pub use crate::outbox::{effect, mail};
 use crate::read_batches::ReadBatches;
+use crate::threads::Running;
 
 /// One shard of a node. The module's documentation has the drain rule.
 pub struct Core {

@@ -67,7 +67,7 @@ use crate::owner::Owner;
 
 /// The requests of one shard to other nodes.
 pub(super) struct Gateway {
-    shard: u8,
+    thread: u8,
     shards: u8,
     name: NodeName,
     params: RingParams,
@@ -130,7 +130,7 @@ impl Gateway {
     pub(super) fn new(config: &CoreConfig, capabilities: Capabilities) -> Self {
         Self {
             name: config.name.clone(),
-            shard: config.thread,
+            thread: config.thread,
             shards: config.shards,
             params: config.params.clone(),
             request_deadline: config.request_deadline,

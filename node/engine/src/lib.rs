@@ -82,4 +82,5 @@ pub mod standstill;
 mod sweep;
 #[expect(missing_docs, reason = "only tests and benchmarks use it")]
 pub mod testnet;
+mod threads;
 pub mod values;

@@ -24,7 +24,7 @@ use crate::request::{Asker, Ticket};
 /// The outputs of one turn, by their destinations. They leave in the order of the fields.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
-    shard: u8,
+    thread: u8,
     /// Levels to store, which overtake the outputs that may still grow, and the outputs of the failure
     /// detector, which take no other path.
     pub(crate) first: VecDeque<Effect>,
@@ -61,9 +61,9 @@ struct Replies {
 }
 
 impl Outbox {
-    pub(crate) fn new(shard: u8) -> Self {
+    pub(crate) fn new(thread: u8) -> Self {
         Self {
-            shard,
+            thread,
             parcels: (0..=u8::MAX).map(|_| None).collect(),
             parcels_sent: vec![0; 256],
             ..Self::default()
@@ -99,7 +99,7 @@ impl Outbox {
     #[inline(always)]
     pub(crate) fn answer(&mut self, asker: Asker, answer: &Answer<&[u8]>) {
         match asker {
-            Asker::Front { shard, ticket } => self.parcel(shard).answers.add(ticket, answer),
+            Asker::Front { thread, ticket } => self.parcel(thread).answers.add(ticket, answer),
             Asker::Gateway(reply) if asker.is_batched() => self.answer_in_batch(reply, answer),
             Asker::Client(reply) | Asker::Gateway(reply) => self.answer_link(asker, reply, answer),
         }
@@ -109,7 +109,7 @@ impl Outbox {
         if asker.is_client() && answer.is_hash() {
             return self.answer_link(asker, reply, &Answer::Failed(invalid(WRONG_TYPE.into())));
         }
-        if reply.shard == self.shard {
+        if reply.shard == self.thread {
             return codec::encode_answer(self.frames_on(reply), reply.request, answer);
         }
         let parcel = self.parcel(reply.shard);
@@ -160,7 +160,7 @@ impl Outbox {
 
     /// Closes the link from which a request came.
     pub(crate) fn close(&mut self, shard: u8, link: u64, reason: String) {
-        if shard == self.shard {
+        if shard == self.thread {
             self.push(Effect::Close { link, reason });
         } else {
             self.mail(shard, Mail::Close { link, reason });
@@ -169,9 +169,9 @@ impl Outbox {
 
     /// Passes an event to the shell that has its client.
     pub(crate) fn tell_room(&mut self, event: RoomEvent) {
-        match event.asker().shard() {
-            shard if shard == self.shard => self.room_events.push_back(event),
-            shard => self.mail(shard, Mail::Room(event)),
+        match event.asker().thread() {
+            own if own == self.thread => self.room_events.push_back(event),
+            other => self.mail(other, Mail::Room(event)),
         }
     }
 
@@ -208,7 +208,7 @@ impl Outbox {
                 entry.remove();
             }
             let ((shard, link), frames) = (it.link, mem::take(it.whole_frames()));
-            if shard == self.shard {
+            if shard == self.thread {
                 return Some(Effect::Reply { link, frames });
             }
             self.mail(shard, Mail::Reply { link, frames });
@@ -218,8 +218,8 @@ impl Outbox {
             return self.others.pop_front();
         };
         let parcel = self.parcels[usize::from(to)].take()?;
-        if to == self.shard {
-            assert!(parcel.mail.is_empty(), "no shard mails to itself");
+        if to == self.thread {
+            assert!(parcel.mail.is_empty(), "no thread mails to itself");
             return Some(Effect::Answers(parcel.answers));
         }
         Some(self.post(to, parcel))
@@ -231,7 +231,7 @@ impl Outbox {
             let sent = &mut self.parcels_sent[usize::from(to)];
             *sent += 1;
             parcel.place = Some(Place {
-                from: self.shard,
+                from: self.thread,
                 number: *sent,
             });
             let request_batches = parcel.mail.iter().filter_map(Mail::as_request_batch);
@@ -405,8 +405,8 @@ mod tests {
     #[test]
     fn an_answer_leaves_from_the_shard_that_was_asked() {
         let answer = || Answer::Absent(Route::default());
-        let front = |shard| Asker::Front {
-            shard,
+        let front = |thread| Asker::Front {
+            thread,
             ticket: Ticket(5),
         };
         let mut outbox = Outbox::new(0);

@@ -21,7 +21,7 @@ pub enum Asker {
     /// To one of this node's own servers (DHT API or admin), on shard `shard`.
     Front {
         /// The server's shard.
-        shard: u8,
+        thread: u8,
         /// The number that the server gave the request.
         ticket: Ticket,
     },
@@ -86,10 +86,10 @@ pub enum Taker {
 }
 
 impl Asker {
-    /// The shard that has the connection or the link.
-    pub(super) const fn shard(&self) -> u8 {
+    /// The thread that has the connection or the link.
+    pub(super) const fn thread(&self) -> u8 {
         match self {
-            Self::Front { shard, .. } => *shard,
+            Self::Front { thread, .. } => *thread,
             Self::Client(reply) | Self::Gateway(reply) => reply.shard,
         }
     }
@@ -128,13 +128,13 @@ impl Asker {
 
     /// A number for the connection of this node's client.
     pub(super) const fn connection(&self) -> Option<u64> {
-        let on_shard = match self {
+        let on_thread = match self {
             // The shell puts the place of the connection into these bits.
             Self::Front { ticket, .. } => ticket.0 >> 32 & ((1 << 30) - 1),
             Self::Client(reply) => reply.link ^ 1 << 55,
             Self::Gateway(_) => return None,
         };
-        Some(on_shard ^ (self.shard() as u64) << 56)
+        Some(on_thread ^ (self.thread() as u64) << 56)
     }
 }
 

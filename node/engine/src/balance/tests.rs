@@ -13,6 +13,7 @@ struct Node {
     busy: Vec<Duration>,
     now: Duration,
     moves: usize,
+    gatherings: usize,
     noise: u64,
 }
 
@@ -28,6 +29,7 @@ impl Node {
             busy: vec![Duration::ZERO; count],
             now: Duration::ZERO,
             moves: 0,
+            gatherings: 0,
             noise: 1,
         }
     }
@@ -40,7 +42,7 @@ impl Node {
 
     fn work(&self, thread: usize) -> u64 {
         let own = self.connections.iter().filter(|it| it.0 == thread);
-        let is_spread = self.used_threads().len() > 1;
+        let is_spread = self.connections.windows(2).any(|it| it[0].0 != it[1].0);
         let percent = if is_spread { self.spread_percent } else { 100 };
         own.map(|it| it.1).sum::<u64>() * percent / 100 + self.key_work.get(thread).unwrap_or(&0)
     }
@@ -56,8 +58,9 @@ impl Node {
         while self.now < end {
             self.now += self.balancer.interval();
             let loads = Vec::from_iter((0..self.busy.len()).map(|it| self.measure(it)));
+            let measured = self.connections.clone();
             for order in self.balancer.handle_loads(&loads, self.now) {
-                self.carry_out(order);
+                self.carry_out(order, &measured);
             }
         }
         self.moves - before
@@ -80,18 +83,20 @@ impl Node {
         }
     }
 
-    fn carry_out(&mut self, Order { from, to, part }: Order) {
+    fn carry_out(&mut self, Order { from, to, part }: Order, measured: &[(usize, u64)]) {
         let (from, to) = (usize::from(from), usize::from(to));
         assert!(to <= self.busy.len(), "threads start in their order");
         self.busy
             .resize(self.busy.len().max(to + 1), Duration::ZERO);
         let takes_idle = part == Part::All && from >= self.key_work.len();
-        let all = self.connections.iter_mut();
-        let mut chosen = Vec::from_iter(all.filter(|it| it.0 == from && (it.1 > 0 || takes_idle)));
+        let all = self.connections.iter_mut().zip(measured);
+        let all = all.filter(|(_, then)| then.0 == from).map(|it| it.0);
+        let mut chosen = Vec::from_iter(all.filter(|it| it.1 > 0 || takes_idle));
         if let Part::Percent(percent) = part {
             choose(&mut chosen, percent, |it| it.1);
         }
         self.moves += chosen.len();
+        self.gatherings += usize::from(part == Part::All);
         chosen.into_iter().for_each(|it| it.0 = to);
     }
 }
@@ -128,9 +133,13 @@ fn no_steady_load_keeps_connections_moving() {
             let mut node = Node::new(shards, threads, 40);
             node.spread_percent = spread_percent;
             node.load(percent);
-            node.run(120_000);
+            node.run(20_000);
+            // A thread that is within the noise of the limit may shed at any time, but gets nothing back.
+            let may_shed = (0..node.busy.len()).any(|it| (740..870).contains(&node.work(it)));
+            let (gatherings, moves) = (node.gatherings, node.run(60_000));
             let case = (shards, threads, percent, spread_percent);
-            assert_eq!(node.run(60_000), 0, "{case:?}");
+            assert!(moves == 0 || may_shed, "{case:?}");
+            assert_eq!(node.gatherings, gatherings, "{case:?}");
         }
     }
 }

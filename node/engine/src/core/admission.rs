@@ -171,8 +171,8 @@ impl Core {
     }
 
     const fn front(&self, ticket: Ticket) -> Asker {
-        let shard = self.config.thread;
-        Asker::Front { shard, ticket }
+        let thread = self.config.thread;
+        Asker::Front { thread, ticket }
     }
 
     #[inline]

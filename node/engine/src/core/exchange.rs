@@ -154,12 +154,12 @@ impl Core {
 
     /// Tells the shard from which a read came that the answer has to wait for the disk.
     pub(super) fn tell_later(&mut self, asker: Asker, request: &Request<&[u8]>) {
-        if let Asker::Front { shard, ticket } = asker
-            && shard != self.config.thread
+        if let Asker::Front { thread, ticket } = asker
+            && thread != self.config.thread
             && !request.is_write()
             && !self.confirms_reads()
         {
-            self.outbox.mail(shard, Mail::Later(ticket));
+            self.outbox.mail(thread, Mail::Later(ticket));
         }
     }
 

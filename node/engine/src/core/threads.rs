@@ -1,37 +1,14 @@
-//! The threads of a node. The first ones have a shard each. A *spare* thread starts when connections need it, and its
-//! engine has a gateway but no slots. Other hosts know only the number of shards.
-
-use std::time::Duration;
+//! Starts the engines of spare threads, and mails news to the threads that need it.
 
 use proto::message::level::Format;
 use proto::message::peers::{Finding, Rumour};
 use proto::slot::Slot;
 use proto::time::Now;
 
+use super::Core;
 use super::mail::Mail;
-use super::{Core, CoreConfig};
 use crate::latency::Histogram;
-
-/// The threads that run. They start in the order of their numbers, and never end before the node does.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Running(u8);
-
-/// The past of the ring that the clients of a new thread have to know of.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct RingHistory {
-    changed_at: Duration,
-    slots_lost_at: Duration,
-}
-
-impl Running {
-    pub(super) fn at_start_of(config: &CoreConfig) -> Self {
-        Self(config.shards.max(config.thread + 1))
-    }
-
-    pub(super) const fn contains(self, thread: u8) -> bool {
-        thread < self.0
-    }
-}
+use crate::threads::RingHistory;
 
 impl Core {
     /// Whether this engine's thread has no shard.
@@ -45,7 +22,7 @@ impl Core {
     #[inline]
     #[must_use]
     pub const fn threads_running(&self) -> u8 {
-        self.running.0
+        self.running.count()
     }
 
     /// Mails the next spare thread the formats, the time and the ring, and tells the other threads of it. That thread has to
@@ -53,7 +30,7 @@ impl Core {
     pub fn add_thread(&mut self, now: Now) {
         assert_eq!(self.config.thread, 0, "only shard 0 knows the ring");
         self.now = now;
-        let (new, running) = (self.running.0, Running(self.running.0 + 1));
+        let (new, running) = (self.running.count(), self.running.and_next());
         self.mail_threads(|| Mail::Running(running));
         self.running = running;
         let level = |format| Some(Mail::Level(format, self.level(format)?));
@@ -109,7 +86,7 @@ impl Core {
 
     /// Mails news that gateways need to all other threads.
     pub(super) fn mail_threads(&mut self, mail: impl Fn() -> Mail) {
-        self.mail_below(self.running.0, mail);
+        self.mail_below(self.running.count(), mail);
     }
 
     fn mail_below(&mut self, end: u8, mail: impl Fn() -> Mail) {

@@ -447,7 +447,7 @@ fn votes_are_void_once_an_earlier_request_has_ended_outside_the_owner() {
     net.hold(Hold::Link(0, 1));
     net.on((0, 1), |core, now| {
         core.now = now;
-        let mut terms = core.terms(Asker::Front { shard: 1, ticket });
+        let mut terms = core.terms(Asker::Front { thread: 1, ticket });
         terms.deadline = now.mono + Duration::from_millis(1);
         let get = Request::get(key);
         core.steer_gateway(|it, cx| it.take_back(terms, &get, Some(name(1)), cx));

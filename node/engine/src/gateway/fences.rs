@@ -63,7 +63,7 @@ impl Gateway {
         };
         fences.count = fences.count.wrapping_add(1);
         let number = *fences.open.entry(slot).or_insert(fences.count);
-        let mail = Mail::Fence(self.shard, Fence { slot, number });
+        let mail = Mail::Fence(self.thread, Fence { slot, number });
         cx.outbox.mail(slot.shard(self.shards), mail);
         true
     }
@@ -71,7 +71,7 @@ impl Gateway {
     /// Whether the fence of another shard may return, because this shard holds no request of that one on the slot.
     pub(crate) fn may_return_fence(&self, from: u8, fence: Fence, owner: &Owner) -> bool {
         let is_before = |it: &Operation| {
-            it.terms.asker.shard() == from && it.slot_of_client() == Some(fence.slot)
+            it.terms.asker.thread() == from && it.slot_of_client() == Some(fence.slot)
         };
         // A straggler has no operation any more, but its write may still arrive after the next one.
         !self.operations.iter().any(is_before)

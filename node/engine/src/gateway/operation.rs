@@ -690,7 +690,7 @@ mod tests {
     fn operation() -> Operation {
         let terms = Terms {
             asker: Asker::Front {
-                shard: 0,
+                thread: 0,
                 ticket: Ticket(1),
             },
             since: Duration::ZERO,

@@ -213,12 +213,12 @@ impl Gateway {
         let (mut frame, requests) = request_batches.spare.pop().unwrap_or_default();
         // The id in the frame's header names the owner's shard. The ids of the members name the request batch instead,
         // and their places in it.
-        let id = RequestId::of(self.shard, TAG_MEMBER, shard.into(), 0);
+        let id = RequestId::of(self.thread, TAG_MEMBER, shard.into(), 0);
         request_batch::begin(&mut frame, id);
         request_batches.held_bytes += frame.len();
         request_batches.filter.resize(FILTER_WORDS, 0);
         request_batches.request_batches.push_back(RequestBatch {
-            id: RequestId::of(self.shard, TAG_MEMBER | DIRECT, 0, number as u32),
+            id: RequestId::of(self.thread, TAG_MEMBER | DIRECT, 0, number as u32),
             host: host.name.clone(),
             since: now,
             limits_ms: timeouts.map(|it| limit_ms(it, ahead_ms, now)),

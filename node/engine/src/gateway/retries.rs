@@ -216,7 +216,7 @@ impl Gateway {
         let operation = self.attempt(index, self.name.clone(), cx.router, cx.now);
         let deadline = operation.terms.deadline;
         let reply = ReplyTo {
-            shard: self.shard,
+            shard: self.thread,
             link: Origin::Gateway.link(),
             request: self.operations.number_of(index),
         };

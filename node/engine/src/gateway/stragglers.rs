@@ -27,8 +27,8 @@ pub(super) struct Stragglers(BTreeMap<OrderingKey, Vec<Straggler>>);
 struct Straggler {
     /// The id of the write, with the time limit of the attempt.
     id: WriteId,
-    /// The shard of its client, by which a fence finds it together with `slot`.
-    shard: u8,
+    /// The thread of its client, by which a fence finds it together with `slot`.
+    thread: u8,
     slot: Slot,
     /// The only host that can apply it, whose death ends the wait. `None` if that host may pass it on.
     host: Option<NodeName>,
@@ -76,7 +76,7 @@ impl Gateway {
         let (ordering_key, request) = operation.in_sequence();
         let straggler = Straggler {
             id: request.write_id().expect("a write has an id"),
-            shard: operation.terms.asker.shard(),
+            thread: operation.terms.asker.thread(),
             slot: request.key.slot(),
             host: is_direct.then(|| peer.clone()),
             until,
@@ -84,9 +84,9 @@ impl Gateway {
         if let Some(end) = straggler.end(now) {
             // The thread of the client has to know of it before the answer, after which the client could move. The
             // wall clock may step back, so only `until` is certain.
-            match straggler.shard {
+            match straggler.thread {
                 _ if planted::takes(Shortcut::ClientMovesPastStraggler) => {}
-                own if own == self.shard => self.expect_straggler(until),
+                own if own == self.thread => self.expect_straggler(until),
                 other => cx.outbox.mail(other, Mail::Straggler(until)),
             }
             self.sweep.expect(end);
@@ -141,12 +141,12 @@ impl Stragglers {
         !self.is_empty() && self.0.contains_key(&ordering_key)
     }
 
-    /// Whether any client of a shard has a straggler on a slot.
-    pub(super) fn has_slot(&self, shard: u8, slot: Slot) -> bool {
+    /// Whether any client of a thread has a straggler on a slot.
+    pub(super) fn has_slot(&self, thread: u8, slot: Slot) -> bool {
         self.0
             .values()
             .flatten()
-            .any(|it| it.shard == shard && it.slot == slot)
+            .any(|it| it.thread == thread && it.slot == slot)
     }
 
     /// A read has found the record of a write. The write was sent only once, so no attempt of it is still on its way.

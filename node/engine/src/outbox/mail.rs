@@ -19,8 +19,8 @@ use storage::store::prefetch_start;
 
 use super::effect::{Demand, RoomEvent};
 use crate::cluster::clock::Verdict;
-use crate::core::threads::{RingHistory, Running};
 use crate::request::{Asker, Terms, Ticket};
+use crate::threads::{RingHistory, Running};
 use crate::values::{Answers, Span, Values, give_room};
 
 /// All that a shard has for another one at the end of a turn.

@@ -214,7 +214,7 @@ impl Owner {
                 .replies
                 .queues
                 .tails(slot)
-                .any(|it| self.replies.get(it).terms.asker.shard() == shard)
+                .any(|it| self.replies.get(it).terms.asker.thread() == shard)
     }
 
     /// Whether a client's write has to wait for reads, which would see it if they were repeated. Their end

@@ -333,7 +333,7 @@ mod tests {
     fn terms(deadline_s: usize) -> Terms {
         Terms {
             asker: Asker::Front {
-                shard: 0,
+                thread: 0,
                 ticket: Ticket(0),
             },
             since: Duration::ZERO,

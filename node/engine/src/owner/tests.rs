@@ -161,7 +161,7 @@ impl Rig {
         self.asked += 1;
         let ticket = Ticket(self.asked);
         Terms {
-            asker: Asker::Front { shard: 0, ticket },
+            asker: Asker::Front { thread: 0, ticket },
             since: self.now.mono,
             deadline: self.now.mono + REQUEST_DEADLINE,
             is_doubtful: self.is_doubtful,

@@ -112,7 +112,7 @@ impl Subject {
     pub fn ask(&mut self, token: u64, request: &Request<&[u8]>, now: Now) {
         let terms = Terms {
             asker: Asker::Front {
-                shard: 0,
+                thread: 0,
                 ticket: Ticket(token),
             },
             since: now.mono,
