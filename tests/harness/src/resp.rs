@@ -207,8 +207,9 @@ fn decode(stream: &mut impl BufRead) -> io::Result<Reply> {
             stream.read_exact(&mut bytes)?;
             Reply::Text(String::from_utf8_lossy(&bytes[..bytes.len() - 2]).into())
         }
-        "*" => {
-            let items = (0..length()?).map(|_| decode(stream));
+        // A map of RESP3 becomes the list of its keys and values.
+        "*" | "%" => {
+            let items = (0..length()? << usize::from(kind == "%")).map(|_| decode(stream));
             Reply::List(items.collect::<io::Result<_>>()?)
         }
         _ => return Err(io::Error::other(format!("not a reply: {line}"))),

@@ -47,13 +47,17 @@ fn within(limit: u64) -> u64 {
     (limit.saturating_sub(empty) / 5 * 4).max(limit / 4) >> 20 << 20
 }
 
-/// The `buffers_max` that a full store and its shards leave of a limit, in whole MiB, but at least
+/// The `buffers_max` that a full store and its threads leave of a limit, in whole MiB, but at least
 /// the smallest one. The buffers give way because a node does not start with more records than
-/// `memory_max`. Further shards leave them room for a few long values.
-pub(super) fn buffers_within(limit: u64, memory_max: u64, shards: u8) -> u64 {
-    let beside = |shards| limit.saturating_sub(resident_of_shards(memory_max, 0, shards)) / 5 * 4;
-    let least = beside(1).clamp(BUFFERS_BYTES_MIN, SMALL_BUFFERS_BYTES);
-    beside(shards).max(least) >> 20 << 20
+/// `memory_max`. Further threads leave them room for a few long values.
+pub(super) fn buffers_within(limit: u64, memory_max: u64, (threads, shards): (u8, u8)) -> u64 {
+    let beside = |threads, shards| {
+        let used =
+            resident_of_shards(memory_max, 0, shards) + resident_of_spare_threads(threads, shards);
+        limit.saturating_sub(used) / 5 * 4
+    };
+    let least = beside(1, 1).clamp(BUFFERS_BYTES_MIN, SMALL_BUFFERS_BYTES);
+    beside(threads, shards).max(least) >> 20 << 20
 }
 
 /// The RAM of the host in bytes. Swap does not count, because a node that swaps misses its deadlines.

@@ -151,6 +151,7 @@ mod tests {
     fn keys_that_need_a_restart_keep_their_old_values() {
         let old = config(&["shards=2", "log_level=info"]);
         let new = config(&[
+            "threads=63",
             "shards=3",
             "log_level=debug",
             "memory_max=64MiB",
@@ -160,7 +161,7 @@ mod tests {
         assert_eq!(renewal.changed, ["memory_max", "log_level"]);
         assert_eq!(
             renewal.waiting,
-            ["p2p_address", "data_dir", "shards", "advertise"]
+            ["p2p_address", "data_dir", "threads", "shards", "advertise"]
         );
         let local = old.renewed(&config(&["shards=2", "reads=local"])).unwrap();
         assert_eq!(local.waiting, ["reads"]);

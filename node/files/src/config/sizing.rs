@@ -120,7 +120,6 @@ impl Host {
     }
 
     fn sizes_with(&self, choices: &Choices, threads: u8, shards: u8) -> Sizes {
-        let spare_bytes = memory::resident_of_spare_threads(threads, shards);
         let memory_max = choices.memory_max.unwrap_or_else(|| {
             let fitting = self.memory_limit.map_or(USUAL_MEMORY_BYTES, |limit| {
                 memory::default_memory(USUAL_MEMORY_BYTES, limit, shards)
@@ -132,8 +131,7 @@ impl Host {
         let buffers_max = choices.buffers_max.unwrap_or_else(|| {
             let usual = USUAL_BUFFERS_BYTES.max(BUFFERS_BYTES_PER_THREAD * u64::from(threads));
             self.memory_limit.map_or(usual, |limit| {
-                memory::buffers_within(limit.saturating_sub(spare_bytes), memory_max, shards)
-                    .min(usual)
+                memory::buffers_within(limit, memory_max, (threads, shards)).min(usual)
             })
         });
         Sizes {

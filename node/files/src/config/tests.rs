@@ -265,6 +265,10 @@ const WRONG_LINES: &[(&str, &str)] = &[
          `.`",
     ),
     (
+        "threads = 65",
+        "threads = 65: too large; allowed: `cores` or a whole number from 1 to 64",
+    ),
+    (
         "shards = 65",
         "shards = 65: too large; allowed: `auto`, `cores` or a whole number from 1 to 64",
     ),

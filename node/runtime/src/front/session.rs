@@ -155,7 +155,7 @@ async fn begin(
                 streams,
                 ReceiveBuffer::default(),
             )
-            .await
+            .await;
         }
         None => {
             connection.watchdog.closer().end();

@@ -287,7 +287,11 @@ impl ShardReport {
                 is_on_probation: core.replica().probation_end().is_some(),
                 lacks_second_host: core.lacks_second_host(),
                 index_bytes: core.index_bytes() as u64,
-                memory: is_shard.then(|| core.shard().memory()).unwrap_or_default(),
+                memory: if is_shard {
+                    core.shard().memory()
+                } else {
+                    ShardMemory::default()
+                },
                 log,
                 disk_wait: core
                     .oldest_job_at()

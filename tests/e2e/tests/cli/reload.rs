@@ -129,7 +129,7 @@ fn a_reload_takes_over_what_can_change_and_names_the_rest() {
     }
     let status = node.handle().page("/status").json();
     assert_eq!(status["memory"]["store_bytes_max"], 128 << 20, "{status}");
-    assert_eq!(status["cores"], 1);
+    assert_eq!(status["shards"], 1);
     // The log continues in a new file, because the old one was moved away.
     node.wait_log(&["reloaded; certificates valid until"]);
 

@@ -1,7 +1,8 @@
-//! A node does not start if its limit of open files is too low even for an empty log.
+//! A node under a low limit of open files: it does not start if that is too low even for an empty log, and otherwise
+//! makes room for new clients.
 
 use harness::certs::Authority;
-use harness::deadline::secs;
+use harness::deadline::{self, secs};
 use harness::resp::{Client, Reply};
 use harness::serve::Plan;
 use harness::skip;
@@ -45,4 +46,37 @@ fn a_node_serves_with_the_files_that_it_asks_for_and_refuses_to_start_with_fewer
         }
         assert!(!node.log().contains("accepts no more"), "{}", node.log());
     }
+}
+
+/// The shards accept all connections, and have no idle ones of their own here.
+#[test]
+fn idle_clients_of_spare_threads_make_room_for_new_ones() {
+    let Some(prlimit) = &skip::find("prlimit") else {
+        return;
+    };
+    let _permit = Permit::take(2);
+    let settings = ["shards = 2", "threads = 4", "balancing = spare"];
+    let plan = settings.into_iter().fold(Plan::local("files"), Plan::set);
+    plan.write(&Authority::create("files"));
+    let mut node = plan.clone().start_under(prlimit, &["--nofile=512:512"]);
+    node.wait_ready();
+    let (node, mut idle) = (node.handle(), Vec::new());
+    let on_shards = || {
+        let page = node.page("/metrics").body;
+        let threads = http_client::metrics::values(&page, "chordite_thread_connections");
+        threads.take(2).sum::<f64>()
+    };
+    // The node has places for 64 clients.
+    for _ in 0..10 {
+        let mut new = [(); 8].map(|()| Client::dial(plan.resp()));
+        deadline::until("the new clients are on spare threads", secs(60), || {
+            for client in &mut new {
+                let reply = client.ask(&[&["PING"][..]; 200]);
+                assert_eq!(reply.ok(), Some(Reply::Text("PONG".into())));
+            }
+            (on_shards() == 0.0).then_some(())
+        });
+        idle.extend(new);
+    }
+    assert!(node.metric("chordite_api_displaced_total") >= 16);
 }

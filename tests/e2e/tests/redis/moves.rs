@@ -49,8 +49,10 @@ fn move_connections(settings: &[&str], moves: u64) {
             scope.spawn(move || use_dht_api(hosts, runs)),
             scope.spawn(move || use_other_commands(hosts, runs)),
         ];
-        let has_failed =
-            || pools.iter().any(|it| it.is_finished()) || others.iter().any(|it| it.is_finished());
+        let has_failed = || {
+            pools.iter().any(thread::ScopedJoinHandle::is_finished)
+                || others.iter().any(thread::ScopedJoinHandle::is_finished)
+        };
         let moved = || hosts.metric(0, "chordite_api_moved_connections_total") >= moves;
         let has_moved = deadline::slowly(secs(300), || (moved() || has_failed()).then_some(()));
         is_over.store(true, Ordering::Relaxed);
@@ -189,7 +191,14 @@ fn use_other_commands(hosts: &Hosts, runs: impl Fn() -> bool) {
         let mut pipeline = Pipeline::default();
         pipeline.add(&["CLIENT", "GETNAME"], "_\r\n");
         cluster.check(&pipeline);
+        let refusal = cluster.ask(&[&["SELECT", "1"]]);
+        assert!(matches!(refusal, Ok(Reply::Error(_))), "{refusal:?}");
         let mut pipeline = Pipeline::default();
+        let durable = ["appendonly", "yes"].map(bulk).concat();
+        pipeline.add(
+            &["CONFIG", "GET", "appendonly"],
+            &format!("*2\r\n{durable}"),
+        );
         pipeline.add(&["MULTI"], OK);
         pipeline.add(&["INCR", "steps"], "+QUEUED\r\n");
         pipeline.add(&["EXEC"], &format!("*1\r\n:{number}\r\n"));

@@ -158,12 +158,18 @@ fn check_two_thousand_histories(reads: &str, other_reads: &str) {
         (31, "pause"),
         (35, "stop"),
     ];
-    // The hosts, their shards, and the copies.
-    let rings = [(3, 2, 3), (5, 1, 5), (3, 8, 3), (5, 2, 3)];
-    for (seed, (nodes, shards, copies)) in (1..=20).zip(rings.into_iter().cycle()) {
+    // The hosts, their shards, the copies, and the moves of connections.
+    let rotate = "--set threads=4 --set balancing=rotate";
+    let rings = [
+        (3, 2, 3, rotate),
+        (5, 1, 5, rotate),
+        (3, 8, 3, ""),
+        (5, 2, 3, ""),
+    ];
+    for (seed, (nodes, shards, copies, moves)) in (1..=20).zip(rings.into_iter().cycle()) {
         let pace = format!(
             "--set reads={reads} --set shards={shards} --set replication={copies} --seed {seed} \
-             --history-rate 1000 --history-calls 80"
+             --history-rate 1000 --history-calls 80 {moves}"
         );
         tally.add_run(&loadgen, nodes, &events, &pace);
         println!("after run {seed}, with {nodes} hosts: {}", tally.figures());
@@ -289,6 +295,7 @@ impl Tally {
                 let settings = &mut hosts.plans[host].settings;
                 settings.retain(|line| !line.starts_with("reads"));
                 settings.push(format!("reads = {reads}"));
+                settings.extend(ROTATING.map(String::from));
                 hosts.start([host]);
                 hosts.wait_in_sync();
                 for paused in [host, (host + 1) % 3] {
@@ -307,7 +314,8 @@ impl Tally {
     }
 
     /// Sets the clock of one host after the other behind, by so many milliseconds. A link to that host,
-    /// and then one from it, delivers its writes only after they have timed out. The hosts differ in their shards.
+    /// and then one from it, delivers its writes only after they have timed out. The hosts differ in their shards,
+    /// and their connections move.
     fn add_lags(&mut self, reads: &str, lags_ms: &[u16]) {
         if skip::find("faketime").is_none() {
             return;
@@ -322,6 +330,7 @@ impl Tally {
             let settings = &mut hosts.plans[host].settings;
             settings.retain(|line| !line.starts_with("shards"));
             settings.push(format!("shards = {shards}"));
+            settings.extend(ROTATING.map(String::from));
         }
         hosts.start(0..3);
         hosts.wait_in_sync();
@@ -419,3 +428,6 @@ const ANSWERS_MIN: usize = 50;
 
 /// On a slow machine, the default limit may leave an object undecided.
 const CHECK: &str = "check --timeout 60s";
+
+/// The settings with which connections keep moving between shards and spare threads.
+const ROTATING: [&str; 2] = ["threads = 4", "balancing = rotate"];
