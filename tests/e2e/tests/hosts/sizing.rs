@@ -116,9 +116,6 @@ fn peak_bytes(sizes: Sizes, limit_mib: Option<u64>, value_bytes: usize) -> u64 {
     write_until_refused(&hosts, sizes, value_bytes);
     fill_buffers(&hosts, sizes, value_bytes);
     let full = peak(&hosts);
-    let page = hosts.page(0, "/metrics").expect("the node answers").body;
-    let running = http_client::metrics::values(&page, "chordite_thread_connections");
-    assert_eq!(running.count(), usize::from(sizes.threads));
     let [restart, resharding] = [sizes.shards, (sizes.shards / 2).max(2)].map(|shards| {
         hosts.kill([0]);
         start(&mut hosts, shards);
@@ -131,13 +128,17 @@ fn peak_bytes(sizes: Sizes, limit_mib: Option<u64>, value_bytes: usize) -> u64 {
     full.max(restart).max(resharding)
 }
 
-/// Writes through several connections until nearly all writes are refused.
+/// Writes through several connections until nearly all writes are refused, and each thread has served some.
 fn write_until_refused(hosts: &Hosts, sizes: Sizes, value_bytes: usize) {
     let (value, depth) = ("x".repeat(value_bytes), (500_000 / value_bytes).min(32));
     let mut clients = [(); 32].map(|()| Client::at(hosts.endpoint(0), secs(60)));
     let mut keys = (0..1_000_000).map(|it: u32| it.to_string());
     let mut refused = 0;
-    while refused < clients.len() * depth * 9 / 10 {
+    let running = || {
+        let page = hosts.page(0, "/metrics").expect("the node answers").body;
+        http_client::metrics::values(&page, "chordite_thread_connections").count()
+    };
+    while refused < clients.len() * depth * 9 / 10 || running() < usize::from(sizes.threads) {
         for client in &mut clients {
             let mut sets = Pipeline::default();
             for _ in 0..depth {
