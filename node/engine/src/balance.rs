@@ -134,7 +134,7 @@ impl Balancer {
     }
 
     /// The last time at which the shards limited the node: for some seconds, the threads of all shards were busy with keys
-    /// and links, while the node had further threads. One hot key or slot does not count, because no number of shards helps it.
+    /// and links, while another thread had room. One hot key or slot does not count, because no number of shards helps it.
     #[must_use]
     pub const fn limited_at(&self) -> Option<Duration> {
         self.limited_at
@@ -175,7 +175,7 @@ impl Balancer {
             }
         }
         if self.running.iter().all(|it| it.percent < IDLE_BELOW) {
-            self.gather_below = GATHER_BELOW;
+            (self.gather_below, self.gathered) = (GATHER_BELOW, None);
         }
         orders
     }
@@ -202,7 +202,7 @@ impl Balancer {
     /// If it was not, the same load must not gather them again.
     fn note_shedding(&mut self, now: Duration) {
         self.shed_at = Some(now);
-        if let Some((_, percent)) = self.gathered.take().filter(|it| now < it.0 + PATIENCE) {
+        if let Some((_, percent)) = self.gathered.take().filter(|it| now < it.0 + TRIAL_TIME) {
             self.gather_below = (percent * 3 / 4).clamp(2 * IDLE_BELOW, self.gather_below);
         }
     }
@@ -236,11 +236,13 @@ impl Balancer {
     }
 
     fn watch_shards(&mut self, now: Duration) {
-        let all_work = self.running.iter().map(|it| it.load.work).sum::<u64>();
-        let is_full =
-            |it: &Seen| it.percent >= SHED_FROM && it.load.work <= all_work / OWN_WORK_PART;
-        let are_full =
-            self.threads > self.shards && self.running[..self.shards].iter().all(is_full);
+        let (shards, spares) = self.running.split_at(self.shards);
+        let work = |threads: &[Seen]| threads.iter().map(|it| it.load.work).sum::<u64>();
+        let has_room =
+            self.running.len() < self.threads || spares.iter().any(|it| it.percent < SHED_FROM);
+        // A thread never sheds its last connection.
+        let is_full = |it: &Seen| it.percent >= SHED_FROM && it.load.active <= 1;
+        let are_full = shards.iter().all(is_full) && has_room && work(spares) > work(shards);
         self.full_since = are_full.then(|| self.full_since.unwrap_or(now));
         if self.full_since.is_some_and(|at| now >= at + FULL_TIME) {
             self.limited_at = Some(now);
@@ -316,7 +318,8 @@ const _: () = assert!(GATHER_BELOW < SHED_FROM && ROOM_BELOW + GAP_MIN <= SHED_F
 
 /// No thread gathers for so long after one has shed.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// A gathering has failed if a thread sheds within this time. A load just below [`SHED_FROM`] reaches it only rarely.
+const TRIAL_TIME: Duration = Duration::from_secs(600);
 
-/// A shard is busy with keys alone if its own connections have at most the work of all divided by this.
-const OWN_WORK_PART: u64 = 16;
+/// The shards limit the node if they are full for so long.
 const FULL_TIME: Duration = Duration::from_secs(5);

@@ -14,6 +14,7 @@ struct Node {
     now: Duration,
     moves: usize,
     gatherings: usize,
+    sheddings: usize,
     noise: u64,
 }
 
@@ -30,6 +31,7 @@ impl Node {
             now: Duration::ZERO,
             moves: 0,
             gatherings: 0,
+            sheddings: 0,
             noise: 1,
         }
     }
@@ -97,6 +99,7 @@ impl Node {
         }
         self.moves += chosen.len();
         self.gatherings += usize::from(part == Part::All);
+        self.sheddings += usize::from(part != Part::All);
         chosen.into_iter().for_each(|it| it.0 = to);
     }
 }
@@ -134,12 +137,17 @@ fn no_steady_load_keeps_connections_moving() {
             node.spread_percent = spread_percent;
             node.load(percent);
             node.run(20_000);
-            // A thread that is within the noise of the limit may shed at any time, but gets nothing back.
-            let may_shed = (0..node.busy.len()).any(|it| (740..870).contains(&node.work(it)));
-            let (gatherings, moves) = (node.gatherings, node.run(60_000));
+            // A load within the noise of a limit may cross it for the first time at any moment.
+            let works = Vec::from_iter((0..node.busy.len()).map(|it| node.work(it)));
+            let may_shed = works.iter().any(|it| (740..870).contains(it));
+            let mut pairs = (0..works.len()).flat_map(|a| (0..a).map(move |b| (a, b)));
+            let may_gather = pairs.any(|(a, b)| (680..740).contains(&(works[a] + works[b])));
+            (node.gatherings, node.sheddings) = (0, 0);
             let case = (shards, threads, percent, spread_percent);
-            assert!(moves == 0 || may_shed, "{case:?}");
-            assert_eq!(node.gatherings, gatherings, "{case:?}");
+            assert!(node.run(60_000) == 0 || may_shed || may_gather, "{case:?}");
+            // If the load falls by a shedding, one gathering is needed to learn that it was the same load.
+            let trials = usize::from(spread_percent < 100);
+            assert!(node.sheddings == 0 || node.gatherings <= trials, "{case:?}");
         }
     }
 }
@@ -163,12 +171,14 @@ fn the_shards_are_the_limit_only_if_all_of_them_are_busy_with_keys() {
         (8, [400, 400], false),
         (2, [1_000, 1_000], false),
     ] {
-        let mut node = Node::new(2, threads, 48);
-        node.load(200);
-        node.key_work = key_work.into();
-        node.run(10_000);
-        let is_told = node.balancer.limited_at().is_some();
-        assert_eq!(is_told, is_limit, "{threads} {key_work:?}");
+        for connections in [8, 48] {
+            let mut node = Node::new(2, threads, connections);
+            node.load(200);
+            node.key_work = key_work.into();
+            node.run(10_000);
+            let is_told = node.balancer.limited_at().is_some();
+            assert_eq!(is_told, is_limit, "{threads} {key_work:?} {connections}");
+        }
     }
 }
 
