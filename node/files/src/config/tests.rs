@@ -277,6 +277,10 @@ const WRONG_LINES: &[(&str, &str)] = &[
         "replication = 0: too small; allowed: a whole number from 1 to 16",
     ),
     (
+        "balancing = on",
+        "balancing = on: not one of these; allowed: fill | off | spare | rotate",
+    ),
+    (
         "visits = few",
         "visits = few: not one of these; allowed: off | on",
     ),
