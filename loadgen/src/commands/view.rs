@@ -153,10 +153,7 @@ impl View {
         let now = *self.ended_at.get_or_init(Instant::now);
         self.journal().end_silence(now);
         self.settle_doubt().await;
-        match &self.fleet {
-            Some(_) => self.find_retired(Duration::ZERO).await,
-            None => self.journal().assume_leaves(),
-        }
+        self.find_retired(Duration::ZERO).await;
     }
 
     /// The events so far. A script has `planned` events.

@@ -117,32 +117,13 @@ impl Journal {
 
     /// The ring no longer waits for a node that has ended. If that node had stopped, it has left as its operator wanted.
     pub(super) fn retire(&mut self, node: usize, now: Instant) {
-        if let Some(end) = self.conclude_leave(node, now) {
-            end.is_unplanned = false;
-        }
-    }
-
-    /// Without the admin pages, a stop can only be told from a leave by the node's return.
-    pub(super) fn assume_leaves(&mut self) {
-        for node in 0..self.sights.len() {
-            let sight = &self.sights[node];
-            if sight.has_gone_alone() && sight.stage == Stage::Ended(End::Stop) {
-                self.conclude_leave(node, sight.sign_since + AILING_MAX);
-            }
-        }
-    }
-
-    /// Retires a node, and returns its end if that was a leave.
-    fn conclude_leave(&mut self, node: usize, at: Instant) -> Option<&mut Entry> {
         self.sights[node].stage = Stage::Retired;
-        self.note(node, (at, "retired"));
-        let end = self
-            .entries
-            .iter_mut()
-            .rfind(|it| it.node == node && it.is_unplanned);
-        let end = end.filter(|it| it.what == "stop")?;
-        end.what = "leave";
-        Some(end)
+        self.note(node, (now, "retired"));
+        let mut entries = self.entries.iter_mut();
+        let end = entries.rfind(|it| it.node == node && it.is_unplanned);
+        if let Some(end) = end.filter(|it| it.what == "stop") {
+            (end.what, end.is_unplanned) = ("leave", false);
+        }
     }
 
     /// The state of a node for the judge of lookups.

@@ -145,9 +145,11 @@ fn a_join_and_a_leave_are_events_and_the_new_host_gets_load() {
     // The generators have found the ring through this host.
     site.run(0, &format!("{PASSWORD} chordite leave"));
     Site::go_on(&runs);
-    for (said, summary) in site.end(runs) {
+    // Only the admin pages tell a leave from a stop, and they need the password.
+    let ends = ["leave retired", "stop", "leave retired"];
+    for ((said, summary), end) in site.end(runs).into_iter().zip(ends) {
         assert_eq!(events_of(&summary, "10.77.0.4"), "join ready", "{said}");
-        assert_eq!(events_of(&summary, "10.77.0.1"), "leave retired", "{said}");
+        assert_eq!(events_of(&summary, "10.77.0.1"), end, "{said}");
         assert_eq!(summary["counts"]["misdirected"], 0, "{said}");
         assert!(metric(&summary, "sent_to_10.77.0.4:7501") > 0.0, "{said}");
         assert_eq!(summary["seen"]["joins"], 1, "{said}");

@@ -124,14 +124,12 @@ fn a_restart_explains_only_the_retries_of_its_time_and_a_failed_start_counts() {
 }
 
 #[test]
-fn a_node_that_stops_and_is_retired_has_left_and_one_that_dies_has_not() {
-    let ended = || {
-        let mut ring = Ring::new();
-        ring.see(1, &[0], Sign::Refuses);
-        ring.see(2, &[0, 1], Sign::Closed);
-        ring
-    };
-    let mut ring = ended();
+fn a_node_has_left_only_if_it_stops_and_the_ring_retires_it() {
+    let mut ring = Ring::new();
+    ring.see(1, &[0], Sign::Refuses);
+    ring.see(2, &[0, 1], Sign::Closed);
+    assert_eq!(ring.events(), "stop a, kill b");
+    assert_eq!(ring.record(0).unplanned, 2);
     [0, 1]
         .into_iter()
         .for_each(|node| ring.journal.retire(node, ring.at(4)));
@@ -139,11 +137,6 @@ fn a_node_that_stops_and_is_retired_has_left_and_one_that_dies_has_not() {
     assert_eq!(ring.record(0).deviations, ["b ended without an order"]);
     ring.see(9, &[0], Sign::Serves);
     assert!(ring.events().ends_with("join a, ready a"));
-
-    let mut ring = ended();
-    ring.journal.assume_leaves();
-    assert_eq!(ring.events(), "leave a, kill b, retired a");
-    assert_eq!(ring.record(0).unplanned, 2);
 }
 
 #[test]
