@@ -161,6 +161,19 @@ fn all_targets_get_equal_shares_of_an_open_loop() {
 }
 
 #[test]
+fn all_targets_get_equal_shares_of_a_closed_loop() {
+    // A target that never answers gets one request on each connection, however busy the machine is.
+    let silent = || serve(|mut stream| while let Ok(1..) = stream.read(&mut [0; 1_000]) {});
+    let targets = [(); 5].map(|()| silent().to_string()).join(",");
+    side_by_side([(1, 2), (3, 3)], |(threads, each)| {
+        let load = "--protocol echo -c 8 -w 0 --duration 400ms --deadline 500ms";
+        let summary = summary(&format!("-t {targets} {load} --threads {threads}"));
+        assert_eq!(Vec::from_iter(summary.sent().map(|it| it.1)), [each; 5]);
+        assert_eq!(u64::from(summary.workload.connections), 5 * each);
+    });
+}
+
+#[test]
 fn a_closed_loop_on_an_echo_server_counts_every_frame() {
     let target = echo_server();
     for depth in [1, 16] {

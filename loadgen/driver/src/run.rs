@@ -108,18 +108,18 @@ pub fn dataset(plan: &Plan) -> Arc<Dataset> {
 /// Executes `plan`. If `interrupt` becomes true, the run ends early with the figures measured so
 /// far. `begin` gets the time at which the measured part begins.
 pub fn run(
-    plan: Plan,
+    mut plan: Plan,
     data: &Arc<Dataset>,
     interrupt: &Arc<AtomicBool>,
     begin: impl FnOnce(SystemTime),
 ) -> Result<Outcome, RunError> {
+    let setup = protocol::prepare(&plan, data)?;
+    if plan.is_direct {
+        plan = survey::spread(&plan, &*setup, interrupt)?;
+    }
+    plan.even_out_connections();
     let plan = &Arc::new(plan);
     open_files::reserve(plan)?;
-    let setup = protocol::prepare(plan, data)?;
-    let plan = &match plan.is_direct {
-        true => Arc::new(survey::spread(plan, &*setup, interrupt)?),
-        false => plan.clone(),
-    };
     // Create the folder now: an error should come before the run, not after it.
     let out = plan
         .out

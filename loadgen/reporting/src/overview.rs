@@ -66,12 +66,6 @@ pub(crate) fn cautions(summary: &Summary) -> Vec<String> {
                 .to_owned(),
         );
     }
-    let (load, targets) = (&summary.workload, summary.targets.len().max(1) as u32);
-    if load.rate_per_s.is_none() && !load.direct && !load.connections.is_multiple_of(targets) {
-        cautions.push(format!(
-            "the targets get unequal shares of a closed loop, unless --connections is a multiple of {targets}"
-        ));
-    }
     cautions
 }
 

@@ -1,11 +1,24 @@
-//! Gives all targets of an open loop equal shares of the requests, although they may have unequal numbers of
-//! connections, and a thread may reach only some of them.
+//! Gives all targets equal shares of the requests. A closed loop needs equal numbers of connections for that. In an
+//! open loop they may be unequal, and a thread may reach only some of the targets.
 
 use std::collections::BTreeSet;
 
 use super::{Load, Plan};
 
 impl Plan {
+    /// Adds connections to a closed loop until all targets have equally many. So do all threads, because the
+    /// connections of a thread with fewer of them are faster.
+    pub(crate) fn even_out_connections(&mut self) {
+        let targets = self.targets.len() as u32;
+        if self.load != Load::Closed || targets < 2 {
+            return;
+        }
+        self.connections = self.connections.next_multiple_of(targets);
+        while !self.connections.is_multiple_of(self.threads) {
+            self.connections += targets;
+        }
+    }
+
     /// For each target, the number of threads that have a connection to it.
     pub(crate) fn threads_of_targets(&self) -> Vec<u32> {
         let mut threads = vec![0; self.targets.len()];
@@ -45,5 +58,34 @@ impl Plan {
 
     fn reached_by(&self, thread: u32) -> BTreeSet<usize> {
         self.connections_of(thread).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::Target;
+    use crate::workload::ycsb::Ycsb;
+
+    #[test]
+    fn a_closed_loop_gets_the_fewest_connections_that_targets_and_threads_share_equally() {
+        for (targets, threads, asked, wanted) in [
+            (5, 1, 8, 10),
+            (5, 2, 10, 10),
+            (5, 3, 10, 15),
+            (5, 4, 5, 20),
+            (32, 8, 32, 32),
+            (1, 4, 50, 50),
+        ] {
+            let mut plan = Plan::of_mix(Ycsb::B);
+            plan.targets = vec![Target::parse("127.0.0.1:1", false).unwrap(); targets];
+            (plan.threads, plan.connections) = (threads, asked);
+            plan.even_out_connections();
+            let mut each = vec![0; targets];
+            for target in (0..threads).flat_map(|it| plan.connections_of(it)) {
+                each[target] += 1;
+            }
+            assert_eq!(each, vec![wanted / targets; targets]);
+        }
     }
 }
