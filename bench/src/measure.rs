@@ -85,7 +85,7 @@ pub enum Measure {
     Faults,
     /// The share of that client's requests that got no answer before it ended.
     UnansweredShare,
-    /// Lookups that still named a wrong owner after one second of repeats.
+    /// Lookups whose answer named a wrong owner.
     WrongOwnerShare,
     /// Lookups that ended without an answer.
     UnansweredLookups,

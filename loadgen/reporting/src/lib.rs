@@ -240,14 +240,14 @@ pub struct Counts {
     pub late: u64,
     /// Attempts to reopen a connection.
     pub reconnects: u64,
-    /// With churn: lookups that still named a wrong owner after one second of repeats.
+    /// With a view of the ring: lookups whose answer named a wrong owner.
     #[serde(default)]
     pub misdirected: u64,
     /// Lookups that ended without an answer. They are also among the errors or in `unsent`.
     #[serde(default)]
     pub unanswered_lookups: u64,
     /// Further attempts: of requests that a starting or stopping node has refused and, with churn, of
-    /// reads and lookups that failed or named a wrong owner.
+    /// reads and lookups that failed.
     #[serde(default)]
     pub repeated: u64,
     /// With churn: failed dials to nodes that were seen to be away. They are not errors.
@@ -335,7 +335,7 @@ pub struct IntervalStats {
     /// Dead nodes that requests met and skipped on the way.
     #[serde(default)]
     pub dead_met: u64,
-    /// With churn: lookups that still named a wrong owner after one second of repeats.
+    /// With a view of the ring: lookups whose answer named a wrong owner.
     #[serde(default)]
     pub misdirected: u64,
     /// Lookups that ended without an answer.

@@ -102,8 +102,8 @@ Words of the report:
   service     time from the actual send to the answer
   achieved    answers a second that arrived within the measured time
   repeated    further attempts after a refusal by a node that starts or stops; with --ring or churn also of
-              reads and lookups that failed or named a wrong owner
-  wrong owner with --ring or churn: lookups that still named a wrong owner after one second of repeats
+              reads and lookups that failed
+  wrong owner with --ring or churn: lookups whose answer named a wrong owner; they are not repeated
 ";
 
 /// Explains what the options of a run mean in a search.

@@ -179,7 +179,7 @@ impl View {
             let ever = self.members_at_start + count(|it| it.what == "ready");
             second.nodes = Some(ever.saturating_sub(count(ChurnEvent::is_end)));
         }
-        summary.counts.misdirected += self.owners.unproven_answers();
+        self.owners.count_wrong(summary);
         let mut retries = self.owners.retries();
         retries.retain(|(retry, at)| !self.journal().explains(*retry, *at));
         let failed = retries.iter().filter(|it| it.0 == Retry::Failed).count();

@@ -3,7 +3,8 @@
 
 use std::net::IpAddr;
 
-use driver::plan::owners::{Life, Owners};
+use driver::plan::owners::{Life, Owners, Reach};
+use driver::protocol::probe::Probe;
 use proto::copy_rules::CopyRules;
 use proto::link::{Link, LinkConfig};
 use proto::message::{
@@ -264,8 +265,66 @@ fn an_owner_that_never_serves_was_a_wrong_answer() {
     ));
     let owners = Arc::new(Owners::new("test", &[]));
     plan.owners = Some(owners.clone());
-    let counts = run(plan, &Arc::default()).unwrap().summary.counts;
-    assert_eq!((counts.repeated, owners.unproven_answers()), (0, 50));
+    let mut summary = run(plan, &Arc::default()).unwrap().summary;
+    owners.count_wrong(&mut summary);
+    assert_eq!(
+        (summary.counts.repeated, summary.counts.misdirected),
+        (0, 50)
+    );
+}
+
+#[test]
+fn the_first_answer_of_a_lookup_counts_although_another_node_knows_better() {
+    let authority = Authority::new();
+    let identity = authority.client_dir();
+    // Each gateway names itself, and the view has seen the second one end.
+    let targets = [(); 2].map(|()| gateway(&authority, None));
+    let mut plan = plan(&format!(
+        "--native {} --identity {} -c 2 -w 0 -n 50 --rate 1k --lookups 1",
+        targets.join(","),
+        identity.path().display()
+    ));
+    let names = targets
+        .each_ref()
+        .map(|it| (NodeName::parse(it).unwrap(), 1));
+    let owners = Arc::new(Owners::new("test", &names));
+    owners.set(1, Life::Gone(std::time::Instant::now()), false);
+    plan.owners = Some(owners.clone());
+    let mut summary = run(plan, &Arc::default()).unwrap().summary;
+    owners.count_wrong(&mut summary);
+    let (_, wrong) = summary.sent().find(|it| it.0 == targets[1]).unwrap();
+    let in_seconds = summary.intervals.iter().map(|it| it.misdirected).sum();
+    assert_eq!((summary.lookups(), summary.counts.repeated), (50, 0));
+    assert_eq!([summary.counts.misdirected, in_seconds], [wrong; 2]);
+    assert_eq!(
+        Verdict::of(&summary).tolerated,
+        [format!("lookups that named a wrong owner: {wrong}")]
+    );
+}
+
+#[test]
+fn a_node_is_in_the_minority_if_it_finds_less_than_half_of_the_nodes() {
+    let refusing = |code| Some((1, code));
+    let cases = [
+        (None, 4, Reach::Minority),
+        (None, 1, Reach::Majority),
+        (refusing(FailureCode::TooFewHosts), 1, Reach::Minority),
+        (refusing(FailureCode::Overloaded), 4, Reach::Unknown),
+    ];
+    side_by_side(cases, |(refusals, others, wanted)| {
+        let authority = Authority::new();
+        let identity = authority.client_dir();
+        // The gateway finds only itself.
+        let target = gateway(&authority, refusals);
+        let names = (1..=others).map(|port| format!("127.0.0.1:{port}"));
+        let member = |name: String| Peer::derive(&params(), &NodeName::parse(&name).unwrap(), 0);
+        let members = names.chain([target.clone()]).filter_map(member);
+        let members = Vec::from_iter(members.map(|it| it.id()));
+        let probe = Probe::new(identity.path(), &target).unwrap();
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_all().build().unwrap();
+        assert_eq!(runtime.block_on(probe.reach(&members)), wanted);
+    });
 }
 
 #[test]
@@ -370,32 +429,22 @@ fn the_requests_that_a_stopping_node_refuses_go_to_another_one() {
 }
 
 #[test]
-fn repeats_back_off_and_hide_neither_an_outage_nor_a_wrong_owner() {
-    let cases = [
-        (Some((1, FailureCode::NoRoute)), "errors: 50"),
-        (None, "lookups that named a wrong owner: 50"),
-    ];
-    side_by_side(cases, |(refusals, finding)| {
-        let authority = Authority::new();
-        let identity = authority.client_dir();
-        let target = gateway(&authority, refusals);
-        let mut plan = plan(&format!(
-            "--native {target} --identity {} -c 1 -w 0 -n 50 --rate 1k --lookups 1",
-            identity.path().display()
-        ));
-        // The gateway names itself, although the view has seen it end.
-        let names = ["127.0.0.1:1", &target].map(|it| (NodeName::parse(it).unwrap(), 1));
-        let owners = Owners::new("test", &names);
-        owners.set(1, Life::Gone(std::time::Instant::now()), false);
-        plan.owners = Some(Arc::new(owners));
-        let mut summary = run(plan, &Arc::default()).unwrap().summary;
-        summary.churn = Some(reporting::Churn::default());
-        assert_eq!(Verdict::of(&summary).tolerated, [finding]);
-        let counts = summary.counts;
-        assert!(
-            counts.repeated <= 13 * 50 && counts.sent == 50 + counts.repeated,
-            "{counts:?}"
-        );
-        assert!(summary.latency.count == 50 && summary.latency.min_us > 0.99e6);
-    });
+fn repeats_back_off_and_hide_no_outage() {
+    let authority = Authority::new();
+    let identity = authority.client_dir();
+    let mut plan = plan(&format!(
+        "--native {} --identity {} -c 1 -w 0 -n 50 --rate 1k --lookups 1",
+        gateway(&authority, Some((1, FailureCode::NoRoute))),
+        identity.path().display()
+    ));
+    plan.owners = Some(Arc::new(Owners::new("test", &[])));
+    let mut summary = run(plan, &Arc::default()).unwrap().summary;
+    summary.churn = Some(reporting::Churn::default());
+    assert_eq!(Verdict::of(&summary).tolerated, ["errors: 50"]);
+    let counts = summary.counts;
+    assert!(
+        counts.repeated <= 13 * 50 && counts.sent == 50 + counts.repeated,
+        "{counts:?}"
+    );
+    assert!(summary.latency.count == 50 && summary.latency.min_us > 0.99e6);
 }

@@ -4,8 +4,11 @@
 //! An answer is right if its node was the owner at some time since the lookup was due. While a node
 //! starts or ends, both it and its successor count as the owner.
 //!
-//! The ring's own answers tell of new nodes. Such a node counts as one that starts, so that its first lookups are
-//! not repeated. If it never serves, these answers were wrong after all.
+//! The ring may learn of a change before the view does. So an answer that contradicts the state of a node is only
+//! *disputed* by that node. The answer is wrong once the view has checked the node again, and found it unchanged.
+//!
+//! The ring's own answers tell of new nodes. Such a node counts as one that starts. If it never serves, these
+//! answers were wrong after all.
 
 use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -13,6 +16,7 @@ use std::time::Instant;
 
 use proto::id::Id;
 use proto::peer::{NodeName, Peer, RingParams};
+use reporting::Summary;
 
 use super::Target;
 
@@ -33,6 +37,8 @@ struct Ring {
     /// The nodes that have been seen to serve, in that order.
     targets: Vec<Target>,
     retries: Vec<(Retry, Instant)>,
+    /// The number of wrong answers in each second of the measured part.
+    wrong: BTreeMap<usize, u64>,
 }
 
 #[derive(Debug)]
@@ -41,6 +47,10 @@ struct Node {
     /// The ids of the members that are known, by their indexes.
     ids: Vec<Id>,
     life: Life,
+    reach: Reach,
+    reach_since: Option<Instant>,
+    /// The answers that contradict its `life` or `reach`.
+    disputed: Vec<Claim>,
     /// Whether it is seen to take no requests.
     is_shunned: bool,
     /// The measured answers that have named it, for as long as only answers tell of it.
@@ -56,6 +66,30 @@ pub enum Life {
     Changing,
     /// Gone since then.
     Gone(Instant),
+}
+
+/// The part of the ring that a node can find by its own lookups.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Reach {
+    /// At least half of the nodes, so it owns its keys.
+    Majority,
+    /// A partition has left it with fewer, so the others own its keys.
+    Minority,
+    /// It has not told in time. Both it and its successor count as the owner.
+    Unknown,
+}
+
+/// A measured answer to a lookup.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Claim {
+    pub(crate) position: Id,
+    /// The member that it names, and the number of that member's node.
+    pub(crate) owner: Id,
+    pub(crate) node: usize,
+    pub(crate) asked: Instant,
+    pub(crate) answered: Instant,
+    /// The number of its second in the measured part.
+    pub(crate) second: usize,
 }
 
 /// The reason why a request was sent again.
@@ -120,8 +154,35 @@ impl Owners {
 
     /// `is_shunned` sends new requests to other nodes.
     pub fn set(&self, node: usize, life: Life, is_shunned: bool) {
-        let node = &mut self.ring_mut().nodes[node];
-        (node.life, node.is_shunned) = (life, is_shunned);
+        let mut ring = self.ring_mut();
+        ring.nodes[node].is_shunned = is_shunned;
+        if std::mem::replace(&mut ring.nodes[node].life, life) != life {
+            ring.reconsider(node);
+        }
+    }
+
+    /// Notes that a node which is gone has still not answered a probe.
+    pub fn note_absence(&self, node: usize, now: Instant) {
+        self.ring_mut().uphold(node, now);
+    }
+
+    /// A member of each living node, if the view has to check how many of them this node finds.
+    pub fn reach_to_check(&self, node: usize) -> Option<Vec<Id>> {
+        let nodes = &self.ring().nodes;
+        let own = &nodes[node];
+        let is_in_doubt = !own.disputed.is_empty() || own.reach != Reach::Majority;
+        let living = nodes.iter().filter(|it| it.is_up());
+        (own.is_up() && is_in_doubt).then(|| living.map(|it| it.ids[0]).collect())
+    }
+
+    /// Takes the result of a check that began at `asked`.
+    pub fn set_reach(&self, node: usize, reach: Reach, asked: Instant, now: Instant) {
+        let mut ring = self.ring_mut();
+        if std::mem::replace(&mut ring.nodes[node].reach, reach) == reach {
+            return ring.uphold(node, asked);
+        }
+        ring.nodes[node].reach_since = Some(now);
+        ring.reconsider(node);
     }
 
     /// Notes that a node serves at this address. It gets load if it has none yet.
@@ -138,9 +199,20 @@ impl Owners {
         self.ring().targets[seen..].to_vec()
     }
 
-    /// The number of answers that have named a node which was never seen to serve.
-    pub fn unproven_answers(&self) -> u64 {
-        self.ring().nodes.iter().filter_map(|it| it.unproven).sum()
+    /// Adds the wrong answers to the result of a run. They include those that are still disputed, and those that
+    /// have named a node which was never seen to serve.
+    pub fn count_wrong(&self, summary: &mut Summary) {
+        let ring = self.ring();
+        let disputed = ring.nodes.iter().flat_map(|it| &it.disputed);
+        let wrong = ring.wrong.iter().map(|(second, count)| (*second, *count));
+        let last = summary.intervals.len().saturating_sub(1);
+        for (second, count) in wrong.chain(disputed.map(|it| (it.second, 1))) {
+            summary.counts.misdirected += count;
+            if let Some(second) = summary.intervals.get_mut(second.min(last)) {
+                second.misdirected += count;
+            }
+        }
+        summary.counts.misdirected += ring.nodes.iter().filter_map(|it| it.unproven).sum::<u64>();
     }
 
     pub(crate) fn note_refusal(&self, name: &str) {
@@ -172,31 +244,35 @@ impl Owners {
     /// The names of the nodes that are members.
     pub fn living(&self) -> Vec<NodeName> {
         let nodes = &self.ring().nodes;
-        let living = nodes.iter().filter(|it| matches!(it.life, Life::Up(_)));
+        let living = nodes.iter().filter(|it| it.is_up());
         living.map(|it| it.name.clone()).collect()
     }
 
-    /// Whether the member `named` owned the key at `position` at some time since `asked`.
-    pub(crate) fn judge(
-        &self,
-        position: &Id,
-        named: &Peer,
-        asked: Instant,
-        is_measured: bool,
-    ) -> bool {
-        let node = self.learn(named.name(), named.vnode());
-        let (is_right, is_proven) = {
+    pub(crate) fn judge(&self, claim: Claim) {
+        let is_plain = {
             let ring = self.ring();
-            let is_right = ring.is_owner(position, &named.id(), asked);
-            (is_right, ring.nodes[node].unproven.is_none())
+            ring.disputant(&claim).is_none() && ring.nodes[claim.node].unproven.is_none()
         };
-        if is_right
-            && !is_proven
-            && let Some(answers) = &mut self.ring_mut().nodes[node].unproven
-        {
-            *answers += u64::from(is_measured);
+        if !is_plain {
+            self.ring_mut().judge(claim);
         }
-        is_right
+    }
+}
+
+impl Node {
+    const fn is_up(&self) -> bool {
+        matches!(self.life, Life::Up(_))
+    }
+
+    /// Whether it has been in the ring for all the time since `asked`, or for none of it. `None` if neither is certain.
+    fn was_in_ring(&self, asked: Instant) -> Option<bool> {
+        match (self.life, self.reach) {
+            (Life::Gone(since), _) => (since <= asked).then_some(false),
+            (Life::Changing, _) | (_, Reach::Unknown) => None,
+            (Life::Up(since), reach) => {
+                (since.max(self.reach_since) <= Some(asked)).then_some(reach == Reach::Majority)
+            }
+        }
     }
 }
 
@@ -220,6 +296,9 @@ impl Ring {
                 name: name.clone(),
                 ids: Vec::new(),
                 life: Life::Changing,
+                reach: Reach::Majority,
+                reach_since: None,
+                disputed: Vec::new(),
                 is_shunned: false,
                 unproven: Some(0),
             });
@@ -234,89 +313,53 @@ impl Ring {
         node
     }
 
-    fn is_owner(&self, position: &Id, named: &Id, asked: Instant) -> bool {
-        let first = self.members.partition_point(|(id, _)| id < position);
-        let (before, after) = self.members.split_at(first);
-        for (id, node) in after.iter().chain(before) {
-            let life = self.nodes[*node].life;
-            if id == named {
-                return !matches!(life, Life::Gone(since) if since <= asked);
-            }
-            let was_there = match life {
-                Life::Up(since) => since.is_none_or(|since| since <= asked),
-                Life::Changing | Life::Gone(_) => false,
-            };
-            if was_there {
-                return false;
-            }
+    /// The node whose state contradicts an answer: the named one if it was away, or else one that was passed over.
+    fn disputant(&self, claim: &Claim) -> Option<usize> {
+        let was_in_ring = |node: usize| self.nodes[node].was_in_ring(claim.asked);
+        if was_in_ring(claim.node) == Some(false) {
+            return Some(claim.node);
         }
-        false
+        let first = self.members.partition_point(|(id, _)| *id < claim.position);
+        let (before, after) = self.members.split_at(first);
+        let passed = after.iter().chain(before);
+        let passed = passed.take_while(|(id, _)| *id != claim.owner);
+        passed
+            .map(|(_, node)| *node)
+            .find(|node| was_in_ring(*node) == Some(true))
+    }
+
+    fn judge(&mut self, claim: Claim) {
+        match self.disputant(&claim) {
+            Some(node) if self.nodes[node].disputed.len() < DISPUTED_MAX => {
+                self.nodes[node].disputed.push(claim);
+            }
+            Some(_) => *self.wrong.entry(claim.second).or_default() += 1,
+            None => self.nodes[claim.node]
+                .unproven
+                .iter_mut()
+                .for_each(|it| *it += 1),
+        }
+    }
+
+    /// Judges the answers again that a node has disputed before its state changed.
+    fn reconsider(&mut self, node: usize) {
+        for claim in std::mem::take(&mut self.nodes[node].disputed) {
+            self.judge(claim);
+        }
+    }
+
+    /// The state of a node has lasted until `checked`, so the earlier answers that it disputes are wrong.
+    fn uphold(&mut self, node: usize, checked: Instant) {
+        let disputed = &mut self.nodes[node].disputed;
+        for claim in disputed.extract_if(.., |it| it.answered <= checked) {
+            *self.wrong.entry(claim.second).or_default() += 1;
+        }
     }
 }
 
 const RETRIES_MAX: usize = 100_000;
+/// Further answers that a node disputes are wrong at once.
+const DISPUTED_MAX: usize = 100_000;
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-
-    const SECOND: Duration = Duration::from_secs(1);
-
-    /// The first members of four nodes in the order of their ids, and a ring of those at these places.
-    fn ring(known: &[usize]) -> (Vec<Peer>, Owners) {
-        let params = Owners::new("ring", &[]).params;
-        let names = (1..=4).map(|port| NodeName::parse(&format!("127.0.0.1:{port}")).unwrap());
-        let mut peers = Vec::from_iter(names.map(|it| Peer::derive(&params, &it, 0).unwrap()));
-        peers.sort_by_key(Peer::id);
-        let nodes = Vec::from_iter(known.iter().map(|it| (peers[*it].name().clone(), 1)));
-        (peers, Owners::new("ring", &nodes))
-    }
-
-    #[test]
-    fn the_owner_is_the_next_member_that_lives() {
-        let ((peers, owners), begin) = (ring(&[0, 1, 2, 3]), Instant::now());
-        let named = |place: usize, after_ms: u64| -> Vec<usize> {
-            let now = begin + Duration::from_millis(after_ms);
-            let is_owner =
-                |node: &usize| owners.judge(&peers[place].id(), &peers[*node], now, true);
-            (0..4).filter(is_owner).collect()
-        };
-        assert_eq!([named(1, 0), named(3, 0)], [[1], [3]]);
-        owners.set(1, Life::Changing, false);
-        owners.set(3, Life::Gone(begin), false);
-        assert_eq!((named(1, 0), named(3, 0)), (vec![1, 2], vec![0]));
-        owners.set(1, Life::Gone(begin + SECOND), false);
-        assert_eq!(named(1, 999), [1, 2]);
-        assert_eq!(named(1, 1_000), [2]);
-        owners.set(1, Life::Up(Some(begin + SECOND)), false);
-        assert_eq!(named(1, 500), [1, 2]);
-        assert_eq!(named(1, 1_000), [1]);
-        assert_eq!((owners.living().len(), owners.unproven_answers()), (3, 0));
-    }
-
-    #[test]
-    fn a_node_that_joins_may_own_its_keys_at_once_and_must_when_it_is_ready() {
-        let ((peers, owners), now) = (ring(&[0, 2, 3]), Instant::now());
-        let may_own = |place: usize, named: usize, now| {
-            owners.judge(&peers[place].id(), &peers[named], now, true)
-        };
-        assert!(may_own(1, 1, now) && may_own(1, 2, now));
-        assert!(!may_own(1, 3, now) && !may_own(0, 1, now) && !may_own(2, 1, now));
-        assert_eq!((owners.node_count(), owners.unproven_answers()), (4, 1));
-        let target = Target::parse(peers[1].name().as_str(), true).unwrap();
-        owners.confirm(3, &target);
-        owners.set(3, Life::Up(Some(now + SECOND)), false);
-        assert!(may_own(1, 1, now + SECOND) && !may_own(1, 2, now + SECOND));
-        assert_eq!(owners.unproven_answers(), 0);
-        assert_eq!(owners.targets_after(0), [target]);
-    }
-
-    #[test]
-    fn a_member_tells_of_those_with_lower_indexes() {
-        let (peers, owners) = ring(&[0]);
-        assert_eq!(owners.learn(peers[0].name(), 40), 0);
-        assert_eq!(owners.ids(0).len(), 41);
-    }
-}
+mod tests;

@@ -1,4 +1,4 @@
-//! Asks a node whether it serves, on a link of its own.
+//! Asks a node whether it serves, and whether it finds the other nodes, on links of its own.
 //!
 //! A request of the load cannot tell that, because it may be waiting for another host. A ping waits for none.
 //! With it goes a lookup of one of the node's own members, which the node finds without asking others. Its answer
@@ -21,6 +21,7 @@ use tokio::time::timeout;
 use super::dialect::SetupError;
 use super::native::link_config;
 use crate::plan::Target;
+use crate::plan::owners::Reach;
 
 pub struct Probe {
     config: Arc<LinkConfig>,
@@ -62,9 +63,14 @@ pub enum Knock {
     NoRoute,
 }
 
-struct Line {
+struct Wire {
     stream: TcpStream,
     link: Link,
+}
+
+/// A link that lasts from one probe to the next.
+struct Line {
+    wire: Wire,
     awaits_pong: bool,
     /// The member whose lookup has no answer yet.
     awaited: Option<Id>,
@@ -107,6 +113,26 @@ impl Probe {
                 Err(_) => Knock::Unanswered,
             }
         }
+    }
+
+    /// A probe of the same node, with another link.
+    #[must_use]
+    pub fn twin(&self) -> Self {
+        Self {
+            config: Arc::clone(&self.config),
+            target: self.target.clone(),
+            line: None,
+            news: News::default(),
+            round_trip: None,
+        }
+    }
+
+    /// Has the node look up these `members`, one of each living node. A lookup without the cache finds its member only
+    /// if that member answers.
+    pub async fn reach(&self, members: &[Id]) -> Reach {
+        let count = async { self.dial().await?.reach(members).await };
+        let reach = timeout(SILENCE_MAX, count).await;
+        reach.ok().and_then(Result::ok).unwrap_or(Reach::Unknown)
     }
 
     /// The usual time for the next probe, unless that needs a handshake.
@@ -152,7 +178,12 @@ impl Probe {
     async fn exchange(&mut self, member: Id) -> io::Result<Sign> {
         let mut line = match self.line.take() {
             Some(line) => line,
-            None => self.dial().await?,
+            None => Line {
+                wire: self.dial().await?,
+                awaits_pong: false,
+                awaited: None,
+                is_member: None,
+            },
         };
         let began = Instant::now();
         let sign = line.ask(member, &mut self.news).await?;
@@ -172,17 +203,11 @@ impl Probe {
             .map_or(SILENCE_MAX, |it| DIAL_SLACK + 2 * it)
     }
 
-    async fn dial(&self) -> io::Result<Line> {
+    async fn dial(&self) -> io::Result<Wire> {
         let stream = timeout(self.dial_limit(), TcpStream::connect(self.target.address)).await??;
         stream.set_nodelay(true)?;
         let link = Link::dial(&self.config, self.target.node.as_ref()).map_err(io::Error::other)?;
-        Ok(Line {
-            stream,
-            link,
-            awaits_pong: false,
-            awaited: None,
-            is_member: None,
-        })
+        Ok(Wire { stream, link })
     }
 }
 
@@ -194,14 +219,12 @@ impl Line {
                 target,
                 mode: LookupMode::Cached,
             });
-            codec::encode(self.link.outbox(), RequestId(0), &lookup);
+            codec::encode(self.wire.link.outbox(), RequestId(0), &lookup);
         }
-        codec::encode(self.link.outbox(), RequestId(1), &Message::Ping);
+        codec::encode(self.wire.link.outbox(), RequestId(1), &Message::Ping);
         self.awaits_pong = true;
         while self.awaits_pong {
-            let mut out = Vec::new();
-            self.link.transmit(&mut out);
-            self.stream.write_all(&out).await?;
+            self.wire.flush().await?;
             self.receive(news).await?;
         }
         Ok(if self.is_member == Some(true) {
@@ -212,25 +235,74 @@ impl Line {
     }
 
     async fn receive(&mut self, news: &mut News) -> io::Result<()> {
+        let received = self.wire.read(|_, answer| match answer {
+            Some(answer) => {
+                news.note(self.awaited.take(), &answer);
+                self.is_member = Some(
+                    !matches!(answer, Answer::Failed(it) if it.code == FailureCode::NotMember),
+                );
+            }
+            None => self.awaits_pong = false,
+        });
+        let received = received.await;
+        news.has_said_goodbye |= self.wire.link.peer_has_closed();
+        received
+    }
+}
+
+impl Wire {
+    /// Returns only when enough lookups have ended to decide.
+    async fn reach(&mut self, members: &[Id]) -> io::Result<Reach> {
+        for (number, target) in (0..).zip(members) {
+            let lookup = Message::Lookup(Lookup {
+                target: *target,
+                mode: LookupMode::Recursive,
+            });
+            codec::encode(self.link.outbox(), RequestId(number), &lookup);
+        }
+        let (mut found, mut missed) = (0, 0);
+        while 2 * found < members.len() {
+            if 2 * missed > members.len() {
+                return Ok(Reach::Minority);
+            }
+            self.flush().await?;
+            self.read(|id, answer| match answer {
+                Some(Answer::Owner(it)) if members.get(id.0 as usize) == Some(&it.owner.id()) => {
+                    found += 1;
+                }
+                Some(Answer::Failed(it)) if it.code != FailureCode::TooFewHosts => {}
+                _ => missed += 1,
+            })
+            .await?;
+        }
+        Ok(Reach::Majority)
+    }
+
+    async fn flush(&mut self) -> io::Result<()> {
+        let mut out = Vec::new();
+        self.link.transmit(&mut out);
+        self.stream.write_all(&out).await
+    }
+
+    /// Reads once, and calls `take` for each answer. A pong is `None`.
+    async fn read(
+        &mut self,
+        mut take: impl FnMut(RequestId, Option<Answer<&[u8]>>),
+    ) -> io::Result<()> {
         let mut bytes = [0; 2_048];
         let count @ 1.. = self.stream.read(&mut bytes).await? else {
             return Err(io::ErrorKind::UnexpectedEof.into());
         };
-        let received = self.link.receive(&bytes[..count]);
-        news.has_said_goodbye |= self.link.peer_has_closed();
-        received.map_err(io::Error::other)?;
+        self.link
+            .receive(&bytes[..count])
+            .map_err(io::Error::other)?;
         let Some(params) = self.link.peer_hello().map(|it| it.params.clone()) else {
             return Ok(());
         };
         while let Some(frame) = self.link.poll_frame() {
             match codec::decode(&params, &frame.header, frame.body).map_err(io::Error::other)? {
-                Message::Answer(answer) => {
-                    news.note(self.awaited.take(), &answer);
-                    self.is_member = Some(
-                        !matches!(answer, Answer::Failed(it) if it.code == FailureCode::NotMember),
-                    );
-                }
-                Message::Pong => self.awaits_pong = false,
+                Message::Answer(answer) => take(frame.header.request, Some(answer)),
+                Message::Pong => take(frame.header.request, None),
                 _ => return Err(io::ErrorKind::InvalidData.into()),
             }
         }
@@ -252,7 +324,7 @@ impl News {
 }
 
 /// The node would log a link that just breaks.
-impl Drop for Line {
+impl Drop for Wire {
     fn drop(&mut self) {
         let mut out = Vec::new();
         self.link.close();

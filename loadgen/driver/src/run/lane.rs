@@ -11,13 +11,13 @@ use proto::peer::Peer;
 
 use super::connection::{Connection, Status};
 use super::outages::Outages;
-use super::recorder::Recorder;
+use super::recorder::{INTERVAL_NS, Recorder};
 use super::runtime::IoDriver;
 use super::slot_map::Tracker;
 use super::source::{Due, Source};
 use super::window::{Match, Pending, Window};
 use crate::plan::Plan;
-use crate::plan::owners::Retry;
+use crate::plan::owners::{Claim, Retry};
 use crate::protocol::dialect::{Answer, Body, Fault, Setup};
 use crate::protocol::error_kind::ErrorKind;
 use crate::protocol::resp::redirection;
@@ -39,6 +39,10 @@ impl Clock {
 
     pub(crate) fn now_ns(&self) -> u64 {
         self.start.elapsed().as_nanos() as u64
+    }
+
+    fn instant(&self, at_ns: u64) -> Instant {
+        self.start + Duration::from_nanos(at_ns)
     }
 }
 
@@ -152,16 +156,23 @@ impl Lane {
         }
     }
 
-    /// Whether a node was the owner of a key. Only a run with a view judges that.
-    fn is_owner(&self, lookup: &Pending, named: &Peer) -> bool {
+    /// Has the view judge the owner that a lookup names, if there is a view. A client cannot tell a wrong owner,
+    /// so the lookup is not repeated.
+    fn judge_owner(&self, lookup: &Pending, named: &Peer, now_ns: u64) {
         let Some(owners) = &self.plan.owners else {
-            return true;
+            return;
         };
-        let position = self.data.key(lookup.request.key).position();
-        let now = Instant::now();
-        let age_ns = self.clock.now_ns().saturating_sub(lookup.intended_ns);
-        let asked = now - Duration::from_nanos(age_ns);
-        owners.judge(&position, named, asked, lookup.measured)
+        let node = owners.learn(named.name(), named.vnode());
+        if lookup.measured {
+            owners.judge(Claim {
+                position: self.data.key(lookup.request.key).position(),
+                owner: named.id(),
+                node,
+                asked: self.clock.instant(lookup.intended_ns),
+                answered: self.clock.instant(now_ns),
+                second: (now_ns.saturating_sub(self.measured_ns.get().0) / INTERVAL_NS) as usize,
+            });
+        }
     }
 
     /// Sends a read or lookup again, as a client would whose node has died. Only with a view, and
@@ -364,13 +375,7 @@ impl Lane {
                 self.record(pending, now_ns, None);
             }
             (Kind::Lookup(_), Body::Owner(route, owner)) => {
-                if !self.is_owner(pending, owner) {
-                    if self.repeat(pending, now_ns) {
-                        return Ok(());
-                    }
-                    let missed = u64::from(pending.measured);
-                    self.recorder.borrow_mut().counts().misdirected += missed;
-                }
+                self.judge_owner(pending, owner, now_ns);
                 self.record(pending, now_ns, Some(route));
             }
             (Kind::Echo, Body::Frame(frame)) => {

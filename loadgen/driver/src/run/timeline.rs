@@ -137,7 +137,6 @@ fn figures(interval: &Interval, latency: &Figures) -> IntervalStats {
         routed,
         rpcs_mean: rpcs as f64 / routed.max(1) as f64,
         dead_met: interval.hops.iter().map(|table| table.dead_met).sum(),
-        misdirected: interval.counts.misdirected,
         unanswered_lookups: interval.counts.unanswered_lookups,
         lost: interval.counts.lost,
         old: interval.counts.old,

@@ -126,8 +126,8 @@ impl Curve {
             (!paper.is_empty()).then(|| Series::points("Table III of the Chord paper", paper)),
         ];
         let plot = self.plot("failures", "Failures", Axis::linear("%"));
-        let caption = "A failed request had no answer in time. A bad lookup had no answer, or still named a \
-                       wrong owner after a second of repeats.";
+        let caption = "A failed request had no answer in time. A bad lookup had no answer, or named a \
+                       wrong owner.";
         Picture {
             plot: series.into_iter().flatten().fold(plot, Plot::with),
             caption: caption.to_owned(),

@@ -1,4 +1,5 @@
-//! Probes one node for as long as the view lasts, and asks its admin page whether it is ready.
+//! Probes one node for as long as the view lasts, asks its admin page whether it is ready, and checks whether a
+//! partition explains the answers that pass it over.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -47,7 +48,21 @@ impl View {
                 self.ask_admin(node, &admin, !fleet.is_dev(), &hints).await;
             }
         };
-        tokio::join!(self.probe(node, probe, &hints), admin);
+        let reach = self.check_reach(node, probe.twin());
+        tokio::join!(self.probe(node, probe, &hints), admin, reach);
+    }
+
+    /// A node that is parted from its peers still serves the probes, so only its lookups of the others show that.
+    async fn check_reach(&self, node: usize, probe: Probe) {
+        loop {
+            sleep(POLL).await;
+            if let Some(members) = self.owners.reach_to_check(node) {
+                let asked = Instant::now();
+                let reach = probe.reach(&members).await;
+                self.owners.set_reach(node, reach, asked, Instant::now());
+                sleep(CHECK_PAUSE).await;
+            }
+        }
     }
 
     async fn probe(self: &Arc<Self>, node: usize, mut probe: Probe, hints: &Hints) {
@@ -101,6 +116,9 @@ impl View {
             falls_silent = sign == Sign::Silent && it.sign != sign && it.order.is_none();
             it.handle_sign(sign, asked, Instant::now())
         });
+        if matches!(sign, Sign::Closed | Sign::Silent) {
+            self.owners.note_absence(node, Instant::now());
+        }
         if let Some(knock) = knock.take_if(|_| falls_silent) {
             let view = Arc::clone(self);
             tokio::spawn(async move {
@@ -164,3 +182,5 @@ impl View {
 }
 
 const REST_PAUSE: Duration = Duration::from_millis(500);
+/// Each check costs the node a handshake, and a lookup for each node of the ring.
+const CHECK_PAUSE: Duration = Duration::from_millis(400);
