@@ -9,7 +9,6 @@ use reporting::{ChurnEvent, Outage};
 
 use super::contact::Contact;
 use super::sight::{AILING_MAX, Change, Sight, Stage};
-use crate::commands::fleet::End;
 
 #[derive(Default)]
 pub(crate) struct Journal {

@@ -6,6 +6,7 @@ use driver::protocol::probe::Knock;
 
 use super::super::sight::Order;
 use super::*;
+use crate::commands::fleet::End;
 
 /// The journal of three members, and a clock in seconds.
 struct Ring {
