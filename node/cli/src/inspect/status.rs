@@ -38,8 +38,11 @@ impl Status {
 /// trips.
 pub(crate) fn render(answer: &str) -> Result<String, Failure> {
     let status: RingStatus = admin::parse(answer)?;
-    let all: Map<String, Value> = admin::parse(answer)?;
-    let mut text = summary(&Value::Object(all.clone()), &status) + &facts(&all);
+    let mut all: Map<String, Value> = admin::parse(answer)?;
+    let mut text = summary(&Value::Object(all.clone()), &status);
+    // The summary has the whole sentence.
+    all.remove("shards_advice");
+    text.push_str(&facts(&all));
     text.push('\n');
     text.push_str(&ring::render_places(&status.members));
     if let Some(buckets) = all.get("kademlia").and_then(|it| it["buckets"].as_array()) {
@@ -131,12 +134,13 @@ mod tests {
     #[test]
     fn facts_members_and_peers_are_shown() {
         let json = r#"{"name":"a:1","memory":{"store_bytes":7},"clients":2,"epoch":3,"members":[],
-            "peers":[{"node":"b:1","rtt_us":5,"rto_us":6}]}"#;
+            "shards_advice":"Add shards","peers":[{"node":"b:1","rtt_us":5,"rto_us":6}]}"#;
         let text = render(json).unwrap();
         assert!(
             text.starts_with("a:1 in the ring ? is NOT ready.\n"),
             "{text}"
         );
+        assert_eq!(text.matches("Add shards").count(), 1, "{text}");
         assert!(text.contains("memory.store_bytes      7\n"), "{text}");
         assert!(
             text.ends_with("PEER  RTT_US  RTO_US\nb:1   5       6\n"),
