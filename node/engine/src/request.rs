@@ -18,9 +18,9 @@ pub struct Ticket(pub u64);
 /// Where an answer goes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Asker {
-    /// To one of this node's own servers (DHT API or admin), on shard `shard`.
+    /// To one of this node's own servers (DHT API or admin).
     Front {
-        /// The server's shard.
+        /// The server's thread, which may have no shard.
         thread: u8,
         /// The number that the server gave the request.
         ticket: Ticket,

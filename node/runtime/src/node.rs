@@ -105,8 +105,7 @@ pub(crate) struct Node {
     pub(crate) other_mode: OtherMode,
     /// Shared with the workers.
     pulses: Pulses,
-    /// The threads that stand still.
-    still_shards: watch::Sender<Vec<usize>>,
+    still_threads: watch::Sender<Vec<usize>>,
     /// The contents of `peers.json`. The lock is held while the file is written.
     stored_roster: Arc<tokio::sync::Mutex<Remembered>>,
     /// The tombstones that were dropped while a copy may have lacked them.
@@ -273,7 +272,7 @@ impl Node {
             retirement: Retirement::default(),
             other_mode,
             pulses,
-            still_shards: watch::Sender::default(),
+            still_threads: watch::Sender::default(),
             stored_roster: Arc::default(),
             risky_drops: AtomicU64::new(0),
         });

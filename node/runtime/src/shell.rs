@@ -70,6 +70,8 @@ pub(crate) struct Shell {
     /// The number of the thread, which is also that of its shard unless it is spare.
     pub(crate) number: u8,
     pub(crate) is_spare: bool,
+    /// The number of the node's shards.
+    shards: u8,
     activity: Activity,
     clock: Clock,
     /// A copy of the shard's correction of the wall clock, for callers that have borrowed the engine.
@@ -175,6 +177,7 @@ impl Shell {
         Rc::new(Self {
             pause_max: core.copies_config().pause_max(),
             is_spare: core.is_spare(),
+            shards: config.shards,
             activity: Activity::new(ports.balancer, core.is_spare()),
             core: OwnCore::new(core, ports.seats, ports.number),
             number: ports.number,

@@ -63,7 +63,7 @@ pub(crate) struct BufferPool {
     own_claim: Cell<usize>,
     node_max: Cell<usize>,
     threads: usize,
-    pub(crate) shards: usize,
+    shards: usize,
     /// `node_max` divided by `shards`. It is the same on all threads, so that a connection keeps its limits when it moves.
     equal_part: Cell<usize>,
     reserve: Cell<usize>,

@@ -16,7 +16,7 @@ pub(super) async fn watch(node: &Node) -> Infallible {
         sleep(watch.interval()).await;
         watch.handle_pulses(node.pulses.read(), clock::monotonic());
         let still = Vec::from_iter(watch.still_shards());
-        let before = node.still_shards.send_replace(still.clone());
+        let before = node.still_threads.send_replace(still.clone());
         for thread in still.iter().filter(|it| !before.contains(it)) {
             tracing::error!("{}", explain(node, *thread));
         }
@@ -28,7 +28,7 @@ pub(super) async fn watch(node: &Node) -> Infallible {
 
 /// Waits until threads stand still, and returns a line for each.
 pub(crate) async fn found(node: &Node) -> Vec<String> {
-    let mut changes = node.still_shards.subscribe();
+    let mut changes = node.still_threads.subscribe();
     let still = changes.wait_for(|it| !it.is_empty()).await;
     let still = still.expect("the node has the sender");
     still.iter().map(|it| explain(node, *it)).collect()

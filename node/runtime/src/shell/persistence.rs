@@ -87,7 +87,7 @@ impl Shell {
         let (path, key) = (set_aside::path(dir, self.number), self.key);
         // A shard may have borrowed nearly all memory of the host.
         let part = self.look(|core| core.shard().memory().memory_max);
-        let host_max = part.saturating_mul(self.admission.buffers.shards as u64);
+        let host_max = part.saturating_mul(self.shards.into());
         let bytes_max = set_aside::bytes_max(part).max(host_max);
         let mirrors = self.look(Core::protocol).mirrors();
         disk.submit_chore(move || {

@@ -50,8 +50,7 @@ impl Pulses {
 impl Shell {
     /// Call this when all shards have read their logs. No thread waits for a spare one, which holds no slots.
     pub(crate) fn watch_shards(&self) {
-        let shards = self.admission.buffers.shards;
-        let watch = StandstillWatch::new(shards, self.reach_timeout, self.read_clock());
+        let watch = StandstillWatch::new(self.shards.into(), self.reach_timeout, self.read_clock());
         self.standstill.replace(Some(watch));
     }
 
