@@ -45,6 +45,7 @@ pub(crate) mod account;
 pub(crate) mod buffer_pool;
 pub(crate) mod fair_queue;
 pub(crate) mod loan;
+mod own_claim;
 pub(crate) mod rate_limits;
 pub(crate) mod ready_queue;
 mod request_pool;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use super::own_claim::OwnClaim;
 use super::share::Share;
 use crate::limits::REST_MIN;
 
@@ -60,7 +61,7 @@ pub(crate) struct BufferPool {
     /// The memory of this thread's connections. [`BufferPool::balance`] sets its limit.
     pub(crate) share: Rc<Share>,
     claims: Claims,
-    own_claim: Cell<usize>,
+    own_claim: OwnClaim,
     node_max: Cell<usize>,
     threads: usize,
     shards: usize,
@@ -91,7 +92,7 @@ impl BufferPool {
         let pool = Self {
             share: Share::new(0),
             claims,
-            own_claim: Cell::default(),
+            own_claim: OwnClaim::default(),
             node_max: Cell::default(),
             threads: threads.into(),
             shards: shards.into(),
@@ -121,11 +122,7 @@ impl BufferPool {
     pub(crate) fn balance(&self) {
         let reserve = self.reserve.get();
         let claim = self.share.taken().saturating_sub(reserve) / CLAIM_BYTES * CLAIM_BYTES;
-        let change = claim.wrapping_sub(self.own_claim.replace(claim));
-        if change != 0 {
-            self.claims.0.all.fetch_add(change, Ordering::Relaxed);
-        }
-        let others = self.claims.0.all.load(Ordering::Relaxed) - claim;
+        let others = self.own_claim.renew(claim, &self.claims.0.all);
         let common = self.node_max.get() - reserve * self.threads;
         self.share.set_max(reserve + common.saturating_sub(others));
     }

@@ -6,8 +6,8 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering::Relaxed;
 
+use super::own_claim::OwnClaim;
 use super::share::Share;
 use crate::limits::REQUESTS_PER_SLICE;
 
@@ -24,7 +24,7 @@ pub(crate) struct RequestPool {
     reserve: Cell<usize>,
     /// The rest of the node's limit, beside the reserves of all shards.
     common: Cell<usize>,
-    own_claim: Cell<usize>,
+    own_claim: OwnClaim,
     /// The sum of the claims of all threads.
     claims: Arc<AtomicUsize>,
 }
@@ -44,7 +44,7 @@ impl RequestPool {
             equal_part: Cell::default(),
             reserve: Cell::default(),
             common: Cell::default(),
-            own_claim: Cell::default(),
+            own_claim: OwnClaim::default(),
             claims,
         };
         pool.set_max(requests_max);
@@ -68,11 +68,7 @@ impl RequestPool {
         let (taken, reserve) = (self.share.taken(), self.reserve.get());
         let needed = (taken + waiting).min(self.equal_part.get()).max(taken);
         let claim = needed.saturating_sub(reserve);
-        let change = claim.wrapping_sub(self.own_claim.replace(claim));
-        if change != 0 {
-            self.claims.fetch_add(change, Relaxed);
-        }
-        let others = self.claims.load(Relaxed) - claim;
+        let others = self.own_claim.renew(claim, &self.claims);
         let limit = reserve + self.common.get().saturating_sub(others);
         // Each thread needs room for a request of any size.
         self.share.set_max(limit.max(REQUESTS_PER_SLICE));
@@ -84,6 +80,8 @@ const RESERVE_PART: usize = 8;
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::Ordering::Relaxed;
+
     use super::*;
     use crate::admission::share::Part;
 
