@@ -172,23 +172,32 @@ impl ApiConnections {
         self.splits_multi.set(config.splits_multi);
         self.memory_max.set(config.memory_max);
         let former = self.tls.replace(tls);
-        for (_, connection) in self.places.borrow().iter() {
-            if self.has_lost_trust(connection, former.as_ref()) {
-                connection.end();
-            }
-        }
+        self.end_distrusted(
+            self.places.borrow().iter().map(|(_, it)| &**it),
+            former.as_ref(),
+        );
     }
 
-    /// Whether `client_ca` differs from that of the `former` settings, and refuses the certificates of a Redis client.
-    pub(super) fn has_lost_trust(
+    /// Ends those Redis clients whose certificates `client_ca` refuses, if it differs from that of the `former` settings.
+    /// Returns whether there were any.
+    pub(super) fn end_distrusted<'a>(
         &self,
-        connection: &ApiConnection,
+        connections: impl IntoIterator<Item = &'a ApiConnection>,
         former: Option<&ServerTls>,
     ) -> bool {
         let tls = self.tls.borrow();
         let trust = tls.as_ref().and_then(ServerTls::trust);
-        let new = trust.filter(|it| former.and_then(ServerTls::trust) != Some(it));
-        connection.speaks_resp() && new.is_some_and(|it| !it.accepts(&connection.chain.borrow()))
+        let Some(new) = trust.filter(|it| former.and_then(ServerTls::trust) != Some(it)) else {
+            return false;
+        };
+        let mut has_ended = false;
+        for connection in connections {
+            if connection.speaks_resp() && !new.accepts(&connection.chain.borrow()) {
+                connection.end();
+                has_ended = true;
+            }
+        }
+        has_ended
     }
 
     /// The certificate for clients that have to use TLS.

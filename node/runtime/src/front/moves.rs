@@ -262,11 +262,11 @@ impl ApiConnections {
         }
         bump(&self.counts.moves, 1);
         // A reload or the node's stop may have missed the connection on its way.
-        if connection.has_lost_rights(&self.users())
-            || self.has_lost_trust(&connection, former_tls.as_ref())
-        {
+        if connection.has_lost_rights(&self.users()) {
             connection.end();
-        } else if self.closing.is_open() {
+        } else if !self.end_distrusted([&*connection], former_tls.as_ref())
+            && self.closing.is_open()
+        {
             connection.watchdog.closer().stop_reading();
         }
         let streams = stream::open(reader, writer, tls);
