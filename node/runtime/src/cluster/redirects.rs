@@ -11,7 +11,7 @@ use proto::slot::Slot;
 use super::{Cluster, Host, RENEWED_EVERY};
 
 /// What a node knows about the map of one connection's client.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Redirects {
     /// While the map is in doubt: a bit for each slot of this host that the client has used since.
     doubt: Option<u128>,

@@ -97,7 +97,7 @@ struct Turn<'a> {
 impl<'a> Turn<'a> {
     /// Selects a database. The keys of the batch belong to the old one, so the slice ends.
     fn select(&mut self, database: u8) {
-        if std::mem::replace(&mut self.session.database, database) != database {
+        if std::mem::replace(&mut self.session.lasting.database, database) != database {
             *self.work = SLICE_WORK.max(*self.work);
         }
     }
@@ -123,8 +123,8 @@ impl<'a> Turn<'a> {
 
     const fn mode(&self, may_write: bool) -> Mode {
         Mode {
-            database: self.session.database,
-            is_resp3: self.session.is_resp3,
+            database: self.session.lasting.database,
+            is_resp3: self.session.lasting.is_resp3,
             may_write,
         }
     }
@@ -144,7 +144,7 @@ impl<'a> Turn<'a> {
         if index == 1 {
             *self.first_key
         } else {
-            Key::in_database(self.session.database, self.word(index))
+            Key::in_database(self.session.lasting.database, self.word(index))
         }
     }
 
@@ -180,7 +180,7 @@ impl<'a> Turn<'a> {
     }
 
     fn reply(&self, shape: Shape) -> Reply {
-        let is_resp3 = self.session.is_resp3;
+        let is_resp3 = self.session.lasting.is_resp3;
         Reply { shape, is_resp3 }
     }
 

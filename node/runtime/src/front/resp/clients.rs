@@ -20,7 +20,10 @@ pub(crate) enum Filter {
 }
 
 pub(super) fn client(turn: &mut Turn<'_>) -> Done {
-    let (id, is_resp3) = (turn.session.id.cast_signed(), turn.session.is_resp3);
+    let (id, is_resp3) = (
+        turn.session.lasting.id.cast_signed(),
+        turn.session.lasting.is_resp3,
+    );
     match (&turn.word(1).to_ascii_uppercase()[..], turn.words.len()) {
         (b"ID", 2) => turn.answer(|out| reply::integer(out, id)),
         (b"GETNAME", 2) => {
@@ -38,10 +41,11 @@ pub(super) fn client(turn: &mut Turn<'_>) -> Done {
         }
         (b"SETINFO", 4) => {
             let (is_name, text) = (turn.is(2, "LIB-NAME"), turn.word(3));
-            if let (true, Some(redirects)) = (is_name, &mut turn.session.redirects) {
+            if let (true, Some(redirects)) = (is_name, &mut turn.session.lasting.redirects) {
                 redirects.note_library(text, turn.now.mono);
             }
-            turn.session.library[usize::from(!is_name)] = checked_name(text).unwrap_or_default();
+            turn.session.lasting.library[usize::from(!is_name)] =
+                checked_name(text).unwrap_or_default();
             turn.answer(reply::ok)
         }
         (b"NO-EVICT" | b"NO-TOUCH", 3) => turn.answer(reply::ok),
@@ -81,7 +85,7 @@ pub(crate) fn list(api: &ApiConnections, filter: &Filter) -> String {
             && match filter {
                 Filter::All => true,
                 Filter::IsSubscriber(is) => it.is_subscriber() == *is,
-                Filter::Ids(ids) => ids.contains(&it.session().id.cast_signed()),
+                Filter::Ids(ids) => ids.contains(&it.session().lasting.id.cast_signed()),
             }
     };
     let now = api.shell.now().mono;
@@ -103,18 +107,22 @@ fn line(
     let (
         meter,
         Session {
-            id,
-            database,
+            lasting:
+                super::MovedSession {
+                    id,
+                    database,
+                    library,
+                    ..
+                },
             transaction,
             subscriptions,
-            library,
             ..
         },
     ) = (queue.meter.as_ref()?, session);
     let [name, library, version] =
         [&meter.name, &library[0], &library[1]].map(|it| String::from_utf8_lossy(it));
     let [age, idle] =
-        [session.since, connection.moved.get()].map(|at| now.saturating_sub(at).as_secs());
+        [session.lasting.since, connection.moved.get()].map(|at| now.saturating_sub(at).as_secs());
     let [sub, psub, ssub] = [Topic::CHANNEL, Topic::PATTERN, Topic::SHARD]
         .map(|sign| subscriptions.with_sign(sign).count());
     let (flags, multi) = match transaction {
@@ -129,6 +137,6 @@ fn line(
         queue.memory(),
         connection.account.memory.held(),
         commands::name_of(meter.command).0,
-        2 + u8::from(session.is_resp3)
+        2 + u8::from(session.lasting.is_resp3)
     ))
 }

@@ -7,7 +7,7 @@ use super::server::unknown_part;
 use super::{Done, Role, Turn, error, reply};
 
 pub(super) fn command(turn: &mut Turn<'_>) -> Done {
-    let (count, is_resp3) = (turn.words.len(), turn.session.is_resp3);
+    let (count, is_resp3) = (turn.words.len(), turn.session.lasting.is_resp3);
     match (turn.word(1).to_ascii_uppercase().as_slice(), count) {
         (_, 1) | (b"INFO", 2) => turn.answer(|out| {
             reply::array(out, COMMANDS.len());

@@ -18,10 +18,10 @@ pub(super) fn refuse(turn: &mut Turn<'_>, command: &Command) -> bool {
     if has_begun || rule::is_own_command(command.name, turn.word(1)) {
         return false;
     }
-    let error = if turn.session.redirects.is_some() {
+    let error = if turn.session.lasting.redirects.is_some() {
         CLUSTER_DOWN
     } else {
-        turn.session.refused_at.get_or_insert(turn.now.mono);
+        turn.session.lasting.refused_at.get_or_insert(turn.now.mono);
         if command.on_keys.is_some() {
             return false;
         }
@@ -37,10 +37,15 @@ pub(super) fn refuse(turn: &mut Turn<'_>, command: &Command) -> bool {
 /// stepped aside, these are all plain clients and subscribers.
 pub(crate) fn close(api: &ApiConnections, has_just: bool) {
     let now = api.shell.read_clock();
-    let is_overdue = |session: &Session| session.refused_at.is_some_and(|at| at + GRACE <= now);
+    let is_overdue = |session: &Session| {
+        session
+            .lasting
+            .refused_at
+            .is_some_and(|at| at + GRACE <= now)
+    };
     for (_, connection) in api.places.borrow().iter().filter(|it| it.1.speaks_resp()) {
         let is_due = match has_just {
-            true => connection.is_subscriber() || connection.session().redirects.is_none(),
+            true => connection.is_subscriber() || connection.session().lasting.redirects.is_none(),
             false => is_overdue(&connection.session()),
         };
         if is_due {

@@ -44,7 +44,7 @@ impl Turn<'_> {
                 drop(self.answer(|out| reply::error(out, &text)));
             }
         }
-        if let Some(redirects) = &mut self.session.redirects {
+        if let Some(redirects) = &mut self.session.lasting.redirects {
             redirects.end_command(self.is_last);
         }
         if let Some(meter) = &self.queue.meter {
@@ -57,7 +57,7 @@ impl Turn<'_> {
     fn command(&self) -> Result<&'static Command, String> {
         let command = commands::find(self.word(0)).ok_or_else(|| self.unknown(self.word(0)))?;
         let name = command.name;
-        match (self.session.role, command.access) {
+        match (self.session.lasting.role, command.access) {
             _ if !table::takes(command.arity, self.words.len()) => Err(wrong_count(name)),
             (None, Access::Role(_)) => Err("NOAUTH Authentication required.".into()),
             (Some(role), Access::Role(needed)) if role < needed => {
@@ -98,14 +98,14 @@ impl Turn<'_> {
 
     /// Whether the connection is only for messages now.
     pub(super) fn is_listening(&self) -> bool {
-        !self.session.subscriptions.is_empty() && !self.session.is_resp3
+        !self.session.subscriptions.is_empty() && !self.session.lasting.is_resp3
     }
 
     fn run(&mut self, command: &Command) -> Done {
         if self.connections.cluster.aside.is_on() && dismissal::refuse(self, command) {
             return Ok(());
         }
-        if self.session.redirects.is_some()
+        if self.session.lasting.redirects.is_some()
             && let Some(error) = old_maps::check(self, command)
         {
             return transaction::refuse(self, &error);

@@ -19,7 +19,7 @@ pub(super) fn flush(turn: &mut Turn<'_>) -> Done {
     let database = if is_all {
         ALL_DATABASES
     } else {
-        turn.session.database
+        turn.session.lasting.database
     };
     let own_slots = turn.own_slots()?;
     turn.question_then(

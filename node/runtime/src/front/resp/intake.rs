@@ -27,7 +27,7 @@ impl Session {
         if let Some(served) = self.skip(slice.queue, buffer, connections) {
             return served;
         }
-        self.next_bytes = 0;
+        self.lasting.next_bytes = 0;
         connections.figures.set_time(slice.now);
         let (mut words, may_be_long) = (
             connections.words.borrow_mut(),
@@ -51,7 +51,7 @@ impl Session {
         if !slice.connections.may_hold(received) {
             return self.reject(slice.queue, resp::Violation::TooLong);
         }
-        self.next_bytes = bytes.min(received + resp::COMMAND_BYTES_MAX);
+        self.lasting.next_bytes = bytes.min(received + resp::COMMAND_BYTES_MAX);
         Served::All
     }
 }
@@ -92,7 +92,7 @@ impl Dialect for Resp<'_> {
             }
             None => {
                 let mut parsed = resp::parse(bytes, words);
-                if matches!(parsed, Parse::Violation(_)) && self.session.role.is_some() {
+                if matches!(parsed, Parse::Violation(_)) && self.session.lasting.role.is_some() {
                     parsed = resp::parse_long(bytes, words, word_bytes_max(self.value_max));
                 }
                 match parsed {
@@ -103,7 +103,7 @@ impl Dialect for Resp<'_> {
             }
         };
         Ok((
-            Key::in_database(self.session.database, words.get(bytes, 1)),
+            Key::in_database(self.session.lasting.database, words.get(bytes, 1)),
             length,
         ))
     }

@@ -13,7 +13,7 @@ use crate::front::users::Role;
 /// The error that a command gets instead of running, if there is one.
 #[inline]
 pub(super) fn check(turn: &mut Turn<'_>, command: &Command) -> Option<String> {
-    let redirects = turn.session.redirects.as_mut()?;
+    let redirects = turn.session.lasting.redirects.as_mut()?;
     let awaits_answers = turn.queue.in_flight() > 0;
     redirects.begin_command(turn.core.slots_lost_at, awaits_answers, turn.now.mono);
     let is_wary = redirects.is_wary(turn.is_last);
@@ -35,7 +35,7 @@ pub(super) fn check(turn: &mut Turn<'_>, command: &Command) -> Option<String> {
         ),
         false => None,
     };
-    turn.session.redirects.as_mut()?.note_keys();
+    turn.session.lasting.redirects.as_mut()?.note_keys();
     error
 }
 
@@ -78,7 +78,7 @@ fn redirect(
         ring_changed_at: turn.core.ring_changed_at,
         now: turn.now.mono,
     };
-    let redirects = session.redirects.as_mut()?;
+    let redirects = session.lasting.redirects.as_mut()?;
     let (error, needs_map) = redirects.judge(case, &turn.connections.cluster);
     if needs_map {
         turn.connections.ask_for_new_map(case.ring_changed_at);
@@ -104,7 +104,7 @@ fn check_keyless(turn: &mut Turn<'_>, command: &Command) -> Option<String> {
     if covers_one_host && turn.core.own_slots().is_none() {
         return Some(MOVING.into());
     }
-    let redirects = turn.session.redirects.as_mut()?;
+    let redirects = turn.session.lasting.redirects.as_mut()?;
     let was_in_doubt = (asks_for_map || covers_one_host) && redirects.end_doubt();
     (covers_one_host && was_in_doubt).then(|| OLD_MAP.into())
 }

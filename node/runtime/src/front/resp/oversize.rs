@@ -16,7 +16,9 @@ impl Session {
     /// loses its connection at a limit too.
     #[cold]
     pub(super) fn reject(&mut self, queue: &mut ApiQueue, violation: Violation) -> Served {
-        if self.role.is_none() || !matches!(violation, Violation::TooMany | Violation::TooLong) {
+        if self.lasting.role.is_none()
+            || !matches!(violation, Violation::TooMany | Violation::TooLong)
+        {
             return tell(queue, violation);
         }
         self.oversize = Some(Oversize {

@@ -91,7 +91,7 @@ pub(super) fn subscribe(turn: &mut Turn<'_>) -> Done {
     let (name, task, is_resp3) = (
         turn.word(0).to_ascii_lowercase(),
         turn.task(),
-        turn.session.is_resp3,
+        turn.session.lasting.is_resp3,
     );
     let sign = match &name[..] {
         b"subscribe" | b"unsubscribe" => Topic::CHANNEL,
@@ -228,7 +228,7 @@ fn list(turn: &mut Turn<'_>, pattern: Vec<u8>) -> Done {
 /// A client of Redis Cluster adds up the answers of all nodes, so each counts its own subscribers. For a sharded
 /// channel the client may ask only the host of its slot, so the node counts all subscribers in its `slots` instead.
 async fn count(task: &Task, topics: &[Topic], slots: Option<SlotSet>) -> Vec<u8> {
-    let host = if slots.is_none() && task.connection.session().redirects.is_some() {
+    let host = if slots.is_none() && task.connection.session().lasting.redirects.is_some() {
         task.connections.name.as_str()
     } else {
         ""

@@ -110,7 +110,12 @@ impl Turn<'_> {
                 .cloned()
                 .ok_or_else(|| old_maps::MOVING.into())
         };
-        self.session.redirects.as_ref().map(|_| own()).transpose()
+        self.session
+            .lasting
+            .redirects
+            .as_ref()
+            .map(|_| own())
+            .transpose()
     }
 
     /// Passes a question to the admin thread. Its answer keeps its place among the others.
@@ -130,10 +135,10 @@ impl Turn<'_> {
                 None
             },
             ring_changed_at: self.core.ring_changed_at,
-            is_resp3: self.session.is_resp3,
-            is_cluster: self.session.redirects.is_some(),
+            is_resp3: self.session.lasting.is_resp3,
+            is_cluster: self.session.lasting.redirects.is_some(),
             reply: sender,
-            database: self.session.database,
+            database: self.session.lasting.database,
         };
         self.alone(async |task, out| {
             let _ = task.connections.questions.send_async(question).await;

@@ -20,7 +20,7 @@ pub(super) fn eval(turn: &mut Turn<'_>) -> Done {
         Ok(key) => key,
         Err(why) => return transaction::refuse(turn, &why),
     };
-    let has_slot = keys > 0 || turn.session.database >= proto::key::DATABASES;
+    let has_slot = keys > 0 || turn.session.lasting.database >= proto::key::DATABASES;
     let script = match name.starts_with(b"evalsha") {
         true => turn
             .connections
@@ -30,7 +30,7 @@ pub(super) fn eval(turn: &mut Turn<'_>) -> Done {
             .ok_or_else(|| "NOSCRIPT No matching script. Please use EVAL.".to_owned())?,
         false => add(turn, words[1], Origin::Eval)?,
     };
-    let mode = turn.mode(!name.ends_with(b"_ro") && turn.session.role >= Some(Role::Write));
+    let mode = turn.mode(!name.ends_with(b"_ro") && turn.session.lasting.role >= Some(Role::Write));
     let (hash, source) = script.clone();
 
     let push = |program: &mut Program| {
@@ -82,7 +82,7 @@ pub(super) fn script(turn: &mut Turn<'_>) -> Done {
                     .for_each(|hash| reply::integer(out, scripts.find(hash).is_some().into()));
             })
         }
-        (b"FLUSH", _) if turn.session.role < Some(Role::Write) => {
+        (b"FLUSH", _) if turn.session.lasting.role < Some(Role::Write) => {
             error("NOPERM this user may not flush the scripts")
         }
         (b"FLUSH", count)
@@ -106,5 +106,5 @@ fn add(turn: &mut Turn<'_>, source: &[u8], origin: Origin) -> Result<Script, Str
     }
     *turn.work += source.len() / 16;
     turn.connections.interpreter.borrow_mut().check(source)?;
-    Ok(cache::add(hash, source, origin, turn.session.id))
+    Ok(cache::add(hash, source, origin, turn.session.lasting.id))
 }

@@ -43,15 +43,15 @@ pub(super) fn reset(turn: &mut Turn<'_>) -> Done {
     super::clients::set_name(turn, Vec::new());
     turn.session.subscriptions.clear(&task);
     transaction::end_watches(turn);
-    turn.session.is_resp3 = false;
-    turn.session.login = None;
-    turn.session.role = turn.users.initial_role(turn.session.is_local);
+    turn.session.lasting.is_resp3 = false;
+    turn.session.lasting.login = None;
+    turn.session.lasting.role = turn.users.initial_role(turn.session.lasting.is_local);
     turn.answer(|out| reply::simple(out, "RESET"))
 }
 
 pub(super) fn select(turn: &mut Turn<'_>) -> Done {
     let database = turn.args(&[turn.word(1)]).database(0)?;
-    if database != 0 && turn.session.redirects.is_some() {
+    if database != 0 && turn.session.lasting.redirects.is_some() {
         return error("ERR SELECT is not allowed in cluster mode");
     }
     if database >= proto::key::DATABASES && !turn.core.has_format_5() {
@@ -78,7 +78,7 @@ pub(super) fn slowlog(turn: &mut Turn<'_>) -> Done {
         }
         (b"GET", 3) => Slowlog::Get(turn.number(2)?.try_into().unwrap_or(usize::MAX)),
         (b"LEN", 2) => Slowlog::Len,
-        (b"RESET", 2) if turn.session.role < Some(Role::Admin) => {
+        (b"RESET", 2) if turn.session.lasting.role < Some(Role::Admin) => {
             return error("NOPERM only the role admin may reset the SLOWLOG");
         }
         (b"RESET", 2) => Slowlog::Reset,
@@ -104,19 +104,19 @@ pub(super) fn auth(turn: &mut Turn<'_>) -> Done {
 
 fn log_in(turn: &mut Turn<'_>, name: &[u8], password: &[u8]) -> Done {
     // While no password is set, the default user takes any.
-    let open = turn.users.initial_role(turn.session.is_local);
+    let open = turn.users.initial_role(turn.session.lasting.is_local);
     let open = open.filter(|_| name == DEFAULT_USER.as_bytes());
     let login = turn.users.log_in(name, password);
     let Some(role) = login.as_ref().map(|user| user.role).or(open) else {
         return error("WRONGPASS invalid username-password pair or user is disabled.");
     };
-    turn.session.role = Some(role);
-    turn.session.login = login;
+    turn.session.lasting.role = Some(role);
+    turn.session.lasting.login = login;
     Ok(())
 }
 
 pub(super) fn hello(turn: &mut Turn<'_>) -> Done {
-    let mut is_resp3 = turn.session.is_resp3;
+    let mut is_resp3 = turn.session.lasting.is_resp3;
     if turn.words.len() > 1 {
         is_resp3 = match whole_number(turn.word(1)) {
             Some(2) => false,
@@ -141,19 +141,19 @@ pub(super) fn hello(turn: &mut Turn<'_>) -> Done {
             return Err(Stop::Error(text));
         }
     }
-    if turn.session.role.is_none() {
+    if turn.session.lasting.role.is_none() {
         return error(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the \
              HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and \
              select the RESP protocol version at the same time",
         );
     }
-    turn.session.is_resp3 = is_resp3;
+    turn.session.lasting.is_resp3 = is_resp3;
     if let Some(name) = name {
         super::clients::set_name(turn, name);
     }
-    let id = i64::try_from(turn.session.id).unwrap_or(i64::MAX);
-    let is_cluster = turn.session.redirects.is_some();
+    let id = i64::try_from(turn.session.lasting.id).unwrap_or(i64::MAX);
+    let is_cluster = turn.session.lasting.redirects.is_some();
     let mode = if is_cluster { "cluster" } else { "standalone" };
     let is_aside = turn.connections.cluster.aside.is_on();
     let role = if is_aside { "replica" } else { "master" };
@@ -225,7 +225,7 @@ pub(super) fn config(turn: &mut Turn<'_>) -> Done {
         ("appendonly", has_log.to_owned()),
         (
             "databases",
-            if turn.session.redirects.is_some() {
+            if turn.session.lasting.redirects.is_some() {
                 1
             } else {
                 proto::key::ALL_DATABASES
@@ -243,7 +243,7 @@ pub(super) fn config(turn: &mut Turn<'_>) -> Done {
         .iter()
         .filter(|(name, _)| is_wanted(name))
         .collect();
-    let is_resp3 = turn.session.is_resp3;
+    let is_resp3 = turn.session.lasting.is_resp3;
     turn.answer(|out| {
         reply::map(out, shown.len(), is_resp3);
         for (name, value) in shown {
@@ -261,7 +261,7 @@ pub(super) fn okay(turn: &mut Turn<'_>) -> Done {
 
 /// Refuses a command of Redis Cluster to other clients, as Redis does.
 fn check_cluster(turn: &Turn<'_>) -> Done {
-    match turn.session.redirects {
+    match turn.session.lasting.redirects {
         Some(_) => Ok(()),
         None => error("ERR This instance has cluster support disabled"),
     }
@@ -284,7 +284,7 @@ pub(super) fn cluster(turn: &mut Turn<'_>) -> Done {
             return turn.answer(|out| reply::integer(out, slot.into()));
         }
         // A `{tag}` may put very many keys into one slot, and counting them stops their shard.
-        (b"COUNTKEYSINSLOT", 3) if turn.session.role < Some(Role::Admin) => {
+        (b"COUNTKEYSINSLOT", 3) if turn.session.lasting.role < Some(Role::Admin) => {
             return error("NOPERM only the role admin may count the keys of a slot");
         }
         (b"COUNTKEYSINSLOT", 3) => {

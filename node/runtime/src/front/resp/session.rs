@@ -15,6 +15,25 @@ use crate::front::connection::{ApiConnection, Protocol};
 use crate::front::users::{Role, User, Users};
 
 pub(crate) struct Session {
+    pub(super) lasting: MovedSession,
+    pub(super) transaction: Option<Box<Transaction>>,
+    pub(super) watches: Watches,
+    pub(super) subscriptions: Subscriptions,
+    pub(super) awaits_task: bool,
+    /// Whether the present command is answered, if it was tried as one step.
+    pub(super) attempt: Option<bool>,
+    /// The next word of a command with several keys, which has begun; 0 if there is none.
+    pub(super) next_word: usize,
+    /// The group of that command.
+    pub(super) group: Option<u32>,
+    /// The words and the length of that command, if it is too long to parse it for each slice.
+    pub(super) begun: Option<(Words, usize)>,
+    pub(super) oversize: Option<Oversize>,
+}
+
+/// The part of a [`Session`] that goes along to another thread. The rest is blank when a session may move.
+#[derive(Clone)]
+pub(crate) struct MovedSession {
     /// The least length of the next command, of which only a part has arrived.
     pub(super) next_bytes: usize,
     /// The number of the connection, the same for as long as it lives.
@@ -32,34 +51,6 @@ pub(crate) struct Session {
     pub(super) redirects: Option<Redirects>,
     /// When the client first needed the ring while the node was aside.
     pub(super) refused_at: Option<Duration>,
-    pub(super) transaction: Option<Box<Transaction>>,
-    pub(super) watches: Watches,
-    pub(super) subscriptions: Subscriptions,
-    pub(super) awaits_task: bool,
-    /// Whether the present command is answered, if it was tried as one step.
-    pub(super) attempt: Option<bool>,
-    /// The next word of a command with several keys, which has begun; 0 if there is none.
-    pub(super) next_word: usize,
-    /// The group of that command.
-    pub(super) group: Option<u32>,
-    /// The words and the length of that command, if it is too long to parse it for each slice.
-    pub(super) begun: Option<(Words, usize)>,
-    pub(super) oversize: Option<Oversize>,
-}
-
-/// The part of a [`Session`] that goes along to another thread. The rest is blank when a session may move.
-pub(crate) struct MovedSession {
-    next_bytes: usize,
-    id: u64,
-    since: Duration,
-    library: [Vec<u8>; 2],
-    database: u8,
-    is_resp3: bool,
-    role: Option<Role>,
-    login: Option<Arc<User>>,
-    is_local: bool,
-    redirects: Option<Redirects>,
-    refused_at: Option<Duration>,
 }
 
 impl Session {
@@ -85,19 +76,9 @@ impl Session {
         })
     }
 
-    pub(in crate::front) fn unpack(moved: MovedSession) -> Self {
+    pub(in crate::front) fn unpack(lasting: MovedSession) -> Self {
         Self {
-            next_bytes: moved.next_bytes,
-            id: moved.id,
-            since: moved.since,
-            library: moved.library,
-            database: moved.database,
-            is_resp3: moved.is_resp3,
-            role: moved.role,
-            login: moved.login,
-            is_local: moved.is_local,
-            redirects: moved.redirects,
-            refused_at: moved.refused_at,
+            lasting,
             transaction: None,
             watches: Watches::None,
             subscriptions: Subscriptions::default(),
@@ -126,21 +107,9 @@ impl Session {
         self.transaction.is_some() || !matches!(self.watches, Watches::None)
     }
 
-    pub(in crate::front) fn pack(&mut self) -> MovedSession {
+    pub(in crate::front) fn pack(&self) -> MovedSession {
         assert!(self.may_move(), "a move would lose the rest of the session");
-        MovedSession {
-            next_bytes: self.next_bytes,
-            id: self.id,
-            since: self.since,
-            library: std::mem::take(&mut self.library),
-            database: self.database,
-            is_resp3: self.is_resp3,
-            role: self.role,
-            login: self.login.take(),
-            is_local: self.is_local,
-            redirects: self.redirects.take(),
-            refused_at: self.refused_at,
-        }
+        self.lasting.clone()
     }
 
     /// A command was refused, so its transaction must not run.
@@ -157,20 +126,21 @@ impl ApiConnection {
     pub(in crate::front) fn awaits_more(&self, unread: &[u8]) -> bool {
         match &self.protocol {
             Protocol::Dht => false,
-            Protocol::Resp(session) => unread.len() < session.borrow().next_bytes,
+            Protocol::Resp(session) => unread.len() < session.borrow().lasting.next_bytes,
         }
     }
 
     /// Whether this is a Redis client that has logged in, or needs no password.
     pub(in crate::front) fn is_logged_in(&self) -> bool {
-        matches!(&self.protocol, Protocol::Resp(session) if session.borrow().role.is_some())
+        matches!(&self.protocol, Protocol::Resp(session) if session.borrow().lasting.role.is_some())
     }
 
     /// Whether `users` would give this client a lower role than it has, or none.
     pub(in crate::front) fn has_lost_rights(&self, users: &Users) -> bool {
         self.speaks_resp() && {
             let session = self.session();
-            users.role_now(session.login.as_deref(), session.is_local) < session.role
+            users.role_now(session.lasting.login.as_deref(), session.lasting.is_local)
+                < session.lasting.role
         }
     }
 
@@ -191,7 +161,7 @@ impl ApiConnection {
     }
 
     pub(in crate::front) fn speaks_resp3(&self) -> bool {
-        self.session().is_resp3
+        self.session().lasting.is_resp3
     }
 
     pub(in crate::front) fn push(&self, message: &Rc<Chunk>) {

@@ -84,7 +84,7 @@ impl Transaction {
         };
         let has_job = phase.steps.iter().any(|it| matches!(it, Step::Job(_)));
         // A transaction that fails takes back its SELECT.
-        let is_plain = !has_job && !phase.is_keyless && self.database == session.database;
+        let is_plain = !has_job && !phase.is_keyless && self.database == session.lasting.database;
         (is_plain && phase.programs.len() <= PIPELINED_SLOTS_MAX)
             .then(|| phase.programs.keys().copied().chain(watched))
     }
@@ -118,7 +118,7 @@ pub(super) fn multi(turn: &mut Turn<'_>) -> Done {
     count_as_exec(turn);
     turn.session.transaction = Some(Box::new(Transaction {
         phases: vec![Phase::default()],
-        database: turn.session.database,
+        database: turn.session.lasting.database,
     }));
     Ok(())
 }
@@ -148,7 +148,7 @@ pub(super) fn watch(turn: &mut Turn<'_>) -> Done {
     }
     turn.await_earlier()?;
     let (key, mut program) = (common_key(turn, 1..turn.words.len()), Program::default());
-    if key.is_err() && turn.session.redirects.is_some() {
+    if key.is_err() && turn.session.lasting.redirects.is_some() {
         return error(CROSS_SLOT);
     }
     (1..turn.words.len()).for_each(|index| program.watch(&turn.key(index)));
@@ -326,7 +326,7 @@ pub(super) fn exec(turn: &mut Turn<'_>) -> Done {
         is_atomic: phases.iter().map(|it| it.requests.len()).sum::<usize>() <= 1,
         commands,
         replies: Replies::All {
-            is_resp3: turn.session.is_resp3,
+            is_resp3: turn.session.lasting.is_resp3,
         },
     };
     if !form.is_atomic {
@@ -381,7 +381,7 @@ pub(super) fn exec(turn: &mut Turn<'_>) -> Done {
         {
             let outcomes = run_all(task, requests, is_keyless, [queued_bytes, out.len()]).await;
             if out.is_empty() && !form.begin(&outcomes, out) {
-                task.connection.session().database = database;
+                task.connection.session().lasting.database = database;
                 break;
             }
             answer(task, steps, outcomes, out).await;
@@ -450,7 +450,7 @@ fn plan(turn: &Turn<'_>, mut phases: Vec<Phase>, watches: Watches) -> Result<Vec
         .first_mut()
         .ok_or("EXECABORT Transaction discarded because of previous errors.")?;
     let is_splittable = match watches {
-        Watches::None => turn.session.redirects.is_none(),
+        Watches::None => turn.session.lasting.redirects.is_none(),
         Watches::Tokens(key, tokens) => {
             first.program(key).watches = tokens;
             false
