@@ -9,6 +9,7 @@ mod opening;
 mod paper;
 mod records;
 pub mod result;
+mod slowest;
 pub mod story;
 mod table;
 pub mod terminal;

@@ -17,6 +17,7 @@ use latency::{Latencies, hlog};
 use reporting::{HLOG_FILE, Hops, SUMMARY_FILE, Summary, hgrm};
 
 use super::records::Records;
+use super::slowest::Slowest;
 use crate::measure::{Figures, Measure};
 use crate::report::result::{CellHops, ResultFile};
 use crate::scenario::Cell;
@@ -45,7 +46,7 @@ pub(crate) fn keep(
     turns: impl Fn(&Cell) -> Vec<PathBuf>,
     folder: &Path,
 ) -> Result<()> {
-    let mut records = Records::default();
+    let (mut records, mut slowest) = (Records::default(), Slowest::default());
     for cell in cells(result) {
         let mut turns = turns(&cell);
         turns.retain(|turn| turn.join(SUMMARY_FILE).exists());
@@ -68,7 +69,9 @@ pub(crate) fn keep(
         };
         result.hops.extend(hops(&summaries, &sums).map(of_cell));
         records.add(&cell, &summaries, &turns[0])?;
+        slowest.add(&turns, &summaries)?;
     }
+    slowest.write(folder)?;
     records.write(folder)
 }
 

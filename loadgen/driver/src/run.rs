@@ -17,6 +17,7 @@ pub mod recorder;
 mod runtime;
 mod signal;
 mod slot_map;
+mod slowest;
 mod socket;
 mod source;
 pub mod survey;
@@ -38,6 +39,7 @@ use latency::hlog::HistogramLog;
 use latency::{Latencies, hlog};
 use reporting::folder::write_page;
 use reporting::review::Review;
+use reporting::slowest::SLOWEST_FILE;
 use reporting::verdict::{FOREIGN_VALUES, STRICT};
 use reporting::{HGRM_FILE, HLOG_FILE, HTML_FILE, RingMode, SUMMARY_FILE, Summary, hgrm};
 use thiserror::Error;
@@ -273,7 +275,7 @@ impl Outcome {
         Latencies::split(&self.latency, self.summary.figures().unanswered)
     }
 
-    /// Writes the summary, the percentiles and the page for browsers, beside the finished log.
+    /// Writes the summary, the slowest requests, the percentiles and the page for browsers, beside the finished log.
     pub fn write(&self, dir: &Path) -> Result<Review, RunError> {
         let out = Some(dir);
         let latencies = self.latencies();
@@ -287,6 +289,8 @@ impl Outcome {
         let review = Review::new(&self.summary, &log);
         let written = self.summary.write(&dir.join(SUMMARY_FILE), &review);
         written.map_err(|error| output(out, SUMMARY_FILE, error))?;
+        let written = self.summary.write_slowest(dir);
+        written.map_err(|error| output(out, SLOWEST_FILE, error))?;
         let text = hgrm::render(&latencies, HGRM_UNIT_NS);
         let written = fs::write(dir.join(HGRM_FILE), text);
         written.map_err(|error| output(out, HGRM_FILE, error))?;

@@ -10,6 +10,7 @@ use latency::hlog::Logged;
 use thiserror::Error;
 
 use crate::review::Review;
+use crate::slowest::{self, SLOWEST_FILE};
 use crate::{HLOG_FILE, HTML_FILE, SUMMARY_FILE, Summary, html};
 
 pub struct Folder {
@@ -67,10 +68,12 @@ impl Folder {
     pub(crate) fn open(path: &Path) -> Result<Self, FolderError> {
         let at = |file, error| FolderError::of(path, file, error);
         let summary = Summary::read(&path.join(SUMMARY_FILE));
+        let mut summary = summary.map_err(|error| at(SUMMARY_FILE, error))?;
+        summary.keep_slowest(slowest::read(path).map_err(|error| at(SLOWEST_FILE, error))?);
         let log = input::stored(&path.join(HLOG_FILE));
         Ok(Self {
             path: path.to_owned(),
-            summary: summary.map_err(|error| at(SUMMARY_FILE, error))?,
+            summary,
             log: log.map_err(|error| at(HLOG_FILE, error))?,
         })
     }

@@ -7,6 +7,7 @@ mod hops;
 mod opening;
 mod percentiles;
 mod seconds;
+mod slowest;
 mod timeline;
 
 use anyhow::Result;
@@ -75,6 +76,7 @@ pub(crate) fn render(
     if let Some(mode) = super::RingMode::line(summary) {
         page.element("p", &mode);
     }
+    slowest::append(&mut page, summary)?;
     let mut plots = seconds::plots(summary, &all.timeline);
     if !has_lookups && !all.timeline.is_empty() {
         // The opening has this plot already.

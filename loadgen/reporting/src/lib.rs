@@ -33,6 +33,7 @@ pub mod plot;
 pub mod quantity;
 pub mod review;
 pub mod seen;
+pub mod slowest;
 pub mod stats;
 pub mod table;
 pub mod verdict;
@@ -52,6 +53,7 @@ pub use self::mode::RingMode;
 use self::outcomes::Outcomes;
 use self::review::Review;
 use self::seen::Seen;
+use self::slowest::SlowRequest;
 use self::verdict::Verdict;
 
 /// The version of the schema that this build writes.
@@ -131,6 +133,9 @@ pub struct Summary {
     /// The ways in which the nodes have not done what was planned.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deviations: Vec<String>,
+    /// The slowest comes first. These requests have a file of their own.
+    #[serde(skip)]
+    pub slowest: Vec<SlowRequest>,
 }
 
 /// A time during which a target could not be reached.

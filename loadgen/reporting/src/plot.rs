@@ -40,6 +40,8 @@ pub struct Series {
 enum Shape {
     Line,
     Points,
+    /// Many small markers.
+    Cloud,
     Measured,
     Bars,
     /// A vertical line through the whole plot.
@@ -87,6 +89,11 @@ impl Series {
     #[must_use]
     pub(crate) fn is_zero(&self) -> bool {
         self.all().all(|(_, height)| height == 0.0)
+    }
+
+    /// Small markers without a line, for single requests.
+    pub(crate) fn cloud(label: &str, points: impl IntoIterator<Item = (f64, f64)>) -> Self {
+        Self::new(Shape::Cloud, label, points)
     }
 
     /// Bars at whole numbers. Those of several series stand side by side.

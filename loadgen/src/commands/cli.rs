@@ -253,7 +253,7 @@ pub(crate) struct LoadArgs {
     data: DataArgs,
     #[command(flatten)]
     limits: LimitArgs,
-    /// Folder for report.html, summary.json, latency.hlog and latency.hgrm
+    /// Folder for report.html, summary.json, slowest.csv, latency.hlog and latency.hgrm
     #[arg(short, long, value_name = "DIR")]
     out: Option<PathBuf>,
     /// Exit with status 1 on any error, not only on wrong or lost values

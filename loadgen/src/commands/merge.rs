@@ -13,6 +13,7 @@ use driver::run::{Outcome, RunError, begin_log, digest, make_dir, outages, outpu
 use reporting::conditions::differences;
 use reporting::folder::{Folder, FolderError};
 use reporting::review::Review;
+use reporting::slowest::{SlowRequest, rounded};
 use reporting::verdict::{
     EXCUSED_ABSENCES, FOREIGN_VALUES, STRICT, UNEXPLAINED_REFUSALS, UNEXPLAINED_REPEATS,
     UNPLANNED_ENDS,
@@ -143,6 +144,7 @@ pub(crate) fn merge(
         }
     }
     add_view(&parts, &mut summary);
+    summary.keep_slowest(parts.iter().flat_map(Part::slowest));
     let outcome = Outcome { summary, latency };
     let review = outcome.write(out)?;
     Ok((outcome, review))
@@ -255,6 +257,13 @@ fn add_seconds(parts: &[Part], timeline: &mut Timeline, out: &Path) -> Result<()
 }
 
 impl Part {
+    fn slowest(&self) -> impl Iterator<Item = SlowRequest> {
+        self.folder.summary.slowest.iter().map(|it| SlowRequest {
+            due_s: rounded(it.due_s + self.delay_s as f64),
+            ..it.clone()
+        })
+    }
+
     fn outages(&self) -> impl Iterator<Item = Outage> {
         self.folder.summary.outages.iter().map(|outage| Outage {
             start_s: outage.start_s + self.delay_s as f64,

@@ -294,7 +294,7 @@ impl Connection {
         while wire.window.live() < source.depth()
             && let Some(due) = source.take(now_ns, since_ns, self.place())
         {
-            wire.ask(lane, &due, source.is_held(self.place()));
+            wire.ask(lane, &due, self.number, source.is_held(self.place()));
             asked = true;
             measured += u64::from(due.measured && !due.is_repeat);
         }
@@ -557,8 +557,9 @@ impl Connection {
 }
 
 impl Wire {
-    fn ask(&mut self, lane: &Lane, due: &Due, is_held: bool) {
+    fn ask(&mut self, lane: &Lane, due: &Due, target: usize, is_held: bool) {
         let mut pending = Pending::new(due.request, due.intended_ns, due.measured);
+        pending.target = u16::try_from(target).ok();
         pending.is_repeat = due.is_repeat;
         pending.is_asking = due.is_asking;
         pending.is_held = is_held;

@@ -85,6 +85,7 @@ impl Digest<'_> {
             outages,
             ..Summary::default()
         };
+        summary.keep_slowest(self.findings.iter().flat_map(|it| it.slowest.clone()));
         summary.failure = abandoned.or_else(|| unanswered(&summary));
         let achieved = self.findings.iter().map(|it| it.achieved as f64).sum();
         summary.metrics = metrics(&summary, self.totals, achieved);

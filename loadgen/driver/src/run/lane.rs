@@ -268,7 +268,7 @@ impl Lane {
     /// Ends a request without a result. An overdue one has been counted as a timeout already.
     pub(crate) fn fail(&self, pending: &Pending, kind: ErrorKind, now_ns: u64) {
         if pending.is_overdue || !self.repeat_or_count(pending, kind, now_ns) {
-            self.recorder.borrow_mut().given_up(pending, now_ns);
+            self.recorder.borrow_mut().given_up(pending, kind, now_ns);
         }
     }
 

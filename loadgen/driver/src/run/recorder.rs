@@ -12,6 +12,7 @@ use latency::{Latencies, histogram};
 use proto::message::{LookupMode, Route};
 use reporting::{Counts, Hops};
 
+use super::slowest::Slowest;
 use super::source::Due;
 use super::window::Pending;
 use crate::protocol::dialect::Fault;
@@ -35,7 +36,7 @@ impl Way {
     /// In the order of the variants.
     pub const NAMES: [&'static str; 4] = ["requests", "cached", "recursive", "iterative"];
 
-    const fn of(kind: Kind) -> Self {
+    pub(super) const fn of(kind: Kind) -> Self {
         match kind {
             Kind::Get | Kind::Put | Kind::Incr | Kind::Echo => Self::Requests,
             Kind::Lookup(LookupMode::Cached) => Self::Cached,
@@ -235,6 +236,7 @@ pub(crate) struct Recorder {
     intervals_max: Option<u64>,
     with_lag: bool,
     sink: Sender<Box<Interval>>,
+    pub(super) slowest: Slowest,
 }
 
 impl Recorder {
@@ -255,6 +257,7 @@ impl Recorder {
             intervals_max: None,
             with_lag,
             sink,
+            slowest: Slowest::default(),
         }
     }
 
@@ -303,21 +306,25 @@ impl Recorder {
     pub(crate) fn unsent(&mut self, due: &Due, now_ns: u64) {
         if due.measured {
             self.current.counts.unsent += 1;
-            self.unanswered(due.request.kind, now_ns.saturating_sub(due.intended_ns));
+            let mut pending = Pending::new(due.request, due.intended_ns, true);
+            pending.is_repeat = due.is_repeat;
+            self.unanswered(&pending, "never sent", now_ns);
         }
     }
 
     /// Records a request that was sent and will get no result.
-    pub(crate) fn given_up(&mut self, pending: &Pending, now_ns: u64) {
+    pub(crate) fn given_up(&mut self, pending: &Pending, error: ErrorKind, now_ns: u64) {
         if pending.measured {
-            self.unanswered(
-                pending.request.kind,
-                now_ns.saturating_sub(pending.intended_ns),
-            );
+            let has_timed_out = pending.is_overdue || error == ErrorKind::Timeout;
+            let outcome = if has_timed_out { "timed out" } else { "failed" };
+            self.unanswered(pending, outcome, now_ns);
         }
     }
 
-    fn unanswered(&mut self, kind: Kind, waited_ns: u64) {
+    fn unanswered(&mut self, pending: &Pending, outcome: &'static str, now_ns: u64) {
+        self.slowest.note(pending, outcome, None, now_ns);
+        let kind = pending.request.kind;
+        let waited_ns = now_ns.saturating_sub(pending.intended_ns);
         self.current.latency[kind.index()].record_waits(waited_ns, 1);
         if let Kind::Lookup(_) = kind {
             self.current.counts.unanswered_lookups += 1;
@@ -344,6 +351,8 @@ impl Recorder {
             self.alike.0 = times;
         }
         self.alike.1 += 1;
+        let outcome = if times.is_late { "late" } else { "answered" };
+        self.slowest.note(pending, outcome, route, now_ns);
         if let Some(route) = route {
             let table = &mut self.current.hops[Way::of(pending.request.kind) as usize];
             table.rpcs[usize::from(route.rpcs)] += 1;

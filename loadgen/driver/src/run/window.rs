@@ -15,6 +15,8 @@ pub(crate) struct Pending {
     pub(crate) intended_ns: u64,
     /// When the request was handed to the kernel.
     pub(crate) sent_ns: u64,
+    /// The number of its target, once a connection has taken it.
+    pub(crate) target: Option<u16>,
     /// Whether it belongs to the measured part.
     pub(crate) measured: bool,
     /// Whether it was sent before. Its delay is then not the generator's send lag.
@@ -41,6 +43,7 @@ impl Pending {
             request,
             intended_ns,
             sent_ns: u64::MAX,
+            target: None,
             measured,
             is_repeat: false,
             is_asking: false,

@@ -13,6 +13,7 @@ use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
 use reporting::Outage;
+use reporting::slowest::SlowRequest;
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_local};
 
@@ -75,6 +76,7 @@ pub(crate) struct Finding {
     pub(crate) unsent_held: u64,
     /// Why the thread gave up before its last request.
     pub(crate) abandoned: Option<String>,
+    pub(crate) slowest: Vec<SlowRequest>,
 }
 
 impl Worker {
@@ -141,7 +143,7 @@ impl Worker {
             tasks.push(spawn_local(connection.clone().keep(lane.clone())));
         }
         tasks.push(spawn_local(sweep(lane.clone(), self.interrupt.clone())));
-        let finding = self.take_part(&lane).await;
+        let mut finding = self.take_part(&lane).await;
         lane.halted.set(true);
         lane.closing.set(true);
         // A new slot map may have added connections.
@@ -150,6 +152,10 @@ impl Worker {
         pause_until(CLOSE_MAX, || tasks.iter().all(JoinHandle::is_finished)).await;
         connections.iter().for_each(|connection| connection.cut());
         join_all(tasks).await;
+        // The last requests have ended only now, with their connections.
+        if let Ok(Some(finding)) = &mut finding {
+            finding.slowest = slowest(&lane);
+        }
         lane.connections.borrow_mut().clear();
         finding
     }
@@ -291,6 +297,7 @@ async fn measure(lane: &Rc<Lane>, thread: u32, start_ns: u64) -> Result<Finding,
     };
     let wall = Duration::from_nanos(until_ns.saturating_sub(begin_ns).max(1));
     Ok(Finding {
+        slowest: Vec::new(),
         cpu,
         spun,
         wall,
@@ -301,6 +308,14 @@ async fn measure(lane: &Rc<Lane>, thread: u32, start_ns: u64) -> Result<Finding,
         unsent_held: lane.source.borrow().unsent_held,
         abandoned,
     })
+}
+
+fn slowest(lane: &Lane) -> Vec<SlowRequest> {
+    let (connections, recorder) = (lane.connections.borrow(), lane.recorder.borrow());
+    let names = BTreeMap::from_iter(connections.iter().map(|it| (it.number, it.name())));
+    let name_of = |number| Some(names.get(&number)?.to_string());
+    let (begin_ns, _) = lane.measured_ns.get();
+    recorder.slowest.requests(begin_ns, &lane.data, name_of)
 }
 
 fn sent_by_name(lane: &Lane) -> BTreeMap<String, u64> {

@@ -74,6 +74,12 @@ impl Events {
         }
     }
 
+    /// The last event up to this time.
+    pub(crate) fn last_until(&self, until_s: f64) -> Option<&ChurnEvent> {
+        let earlier = self.list.iter().filter(|it| it.at_s <= until_s);
+        earlier.max_by(|a, b| a.at_s.total_cmp(&b.at_s))
+    }
+
     fn is_at_rest(&self, start_s: f64, end_s: f64) -> bool {
         let mut events = self.list.iter();
         self.unrest_s
@@ -93,7 +99,7 @@ impl Events {
             note: format!("{:.2} s: {} {}", it.at_s, it.what, it.node),
             is_fault: it.is_end() || is_partition(it) || [OUTAGE, NO_CONTACT].contains(&&*it.what),
         };
-        let plot = plot.small().until(self.length_s);
+        let plot = plot.until(self.length_s);
         let plot = plot.shaded("not at rest", self.unrest_s.clone());
         plot.marked(self.list.iter().map(mark))
     }

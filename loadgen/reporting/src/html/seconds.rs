@@ -19,7 +19,10 @@ pub(super) fn plots(summary: &Summary, all: &Timeline) -> Vec<Plot> {
         faults(summary),
     ];
     let events = Events::of(summary);
-    let others = others.into_iter().flatten().map(|plot| events.mark(plot));
+    let others = others
+        .into_iter()
+        .flatten()
+        .map(|plot| events.mark(plot.small()));
     latency.into_iter().chain(others).collect()
 }
 

@@ -6,6 +6,7 @@ use latency::hlog;
 use latency::hlog::HistogramLog;
 
 use super::*;
+use crate::slowest::SlowRequest;
 use crate::{ChurnEvent, HopCount, Hops, IntervalStats, Metric, OperationStats, RingSettings};
 
 /// Six seconds of lookups among 16 nodes. No lookup of the fourth second has an answer.
@@ -61,6 +62,14 @@ fn page_of(events: &[(f64, &str)], ring: Option<RingSettings>) -> String {
     let unanswered = ["unanswered", "unanswered_lookup"];
     summary.metrics = unanswered.map(|name| Metric::new(name, "", 100.0)).into();
     summary.hops = Vec::from_iter(Hops::of("recursive", &[0, 250, 250], 0, 0));
+    summary.keep_slowest([SlowRequest {
+        due_s: 2.5,
+        latency_ms: 700.0,
+        kind: "get".to_owned(),
+        outcome: "failed".to_owned(),
+        key: "name:<a>".to_owned(),
+        ..SlowRequest::default()
+    }]);
     summary.ring_name = Some("shop".to_owned());
     render(
         &summary,
@@ -103,7 +112,9 @@ fn the_page_opens_with_percentiles_hops_and_the_timeline() {
         "<td>lookups under churn</td>\n<td>200</td>\n<td>9</td>\n<td>≥20</td>",
         "<td>lookup</td>\n<td>600</td>\n<td>1</td>\n<td>≥20</td>",
         "<code>loadgen churn --end-command 'ssh {host} halt'</code>",
-        "<h2>",
+        "<h2>The slowest requests<",
+        "<title>get: 2.5 s, ≥700 ms<",
+        "<td>2.500 s</td>\n<td>700 ms</td>\n<td>3.100 s: start &lt;a&gt;</td>",
         "<caption>Latency of lookups: at rest<",
         "<caption>Latency of lookups: under churn<",
         "<td>no answer</td><td>100</td>",

@@ -133,7 +133,7 @@ impl Timeline {
         if self.is_empty() {
             return None;
         }
-        let plot = Plot::new("latency", title, Axis::seconds(), Axis::latency());
+        let plot = Plot::new("latency", title, Axis::seconds(), Axis::latency()).small();
         let curves = (0..CURVES.len()).map(|index| self.curve(index));
         let plot = self.events.mark(curves.fold(plot, Plot::with));
         let unanswered = self.seconds.iter().filter(|it| it.unanswered > 0);

@@ -171,18 +171,21 @@ impl<'a> Drawing<'a> {
                     self.polyline(run, &solid(colour));
                     // Many markers would hide their line.
                     if run.len() == 1 || series.points.len() <= DOTS_MAX {
-                        self.dots(index, run, &format!("r=\"2.5\" fill=\"{colour}\""), "");
+                        self.dots(index, run, &small_dot(colour), "");
                     }
                 }
-                self.dots(index, &series.bounds, &hollow(colour), "≥");
             }
             Shape::Points => self.dots(index, &series.points, &dot(colour), ""),
+            Shape::Cloud => self.dots(index, &series.points, &small_dot(colour), ""),
             Shape::Bars => self.bars(index, series, colour),
             Shape::Rule => {
                 for (at, _) in &series.points {
                     self.line((self.x(*at), top), (self.x(*at), bottom), &dashed(colour));
                 }
             }
+        }
+        if series.shape != Shape::Line {
+            self.dots(index, &series.bounds, &hollow(colour), "≥");
         }
     }
 
@@ -286,7 +289,7 @@ fn legend(plot: &Plot) -> Vec<(String, &str)> {
     let area = |colour: &str| format!("<path d=\"M2 -5h14v10h-14z\" fill=\"{colour}\"/>");
     let sample = |shape, colour| match shape {
         Shape::Line | Shape::Measured => line(solid(colour)),
-        Shape::Points => circle(dot(colour)),
+        Shape::Points | Shape::Cloud => circle(dot(colour)),
         Shape::Bars => area(colour),
         Shape::Rule => line(dashed(colour)),
     };
@@ -323,6 +326,10 @@ fn dashed(colour: &str) -> String {
 
 fn dot(colour: &str) -> String {
     format!("r=\"4.5\" fill=\"{colour}\" stroke=\"#fff\" stroke-width=\"1.5\"")
+}
+
+fn small_dot(colour: &str) -> String {
+    format!("r=\"2.5\" fill=\"{colour}\"")
 }
 
 fn hollow(colour: &str) -> String {

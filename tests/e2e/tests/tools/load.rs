@@ -393,6 +393,9 @@ fn judge(out: &Path) -> Value {
         hlog.contains("HISTFAAA"),
         "compressed V2 histograms: {hlog}"
     );
+    let slowest = read("slowest.csv");
+    let first = slowest.lines().nth(1).expect("a request");
+    assert!(first.contains(",\"127.0.0.1:"), "{first}");
     let hgrm = read("latency.hgrm");
     assert!(
         hgrm.contains("Percentile") && hgrm.contains("TotalCount"),
