@@ -14,6 +14,7 @@ mod ports;
 mod readiness;
 mod round_trips;
 
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::mpsc;
 use std::time::Duration;
@@ -82,6 +83,12 @@ pub(crate) struct Dev {
     /// End when this process ends; it must be the parent (`loadgen churn` passes its own id)
     #[arg(long, value_name = "PID", hide = true)]
     parent_pid: Option<i32>,
+    /// The loopback address of the nodes (`loadgen` chooses their places on the ring with it)
+    #[arg(long, default_value_t = Ipv4Addr::LOCALHOST, value_parser = ports::loopback, hide = true)]
+    host: Ipv4Addr,
+    /// Check the flags, and start no node (`loadgen sweep` does that for each of its rings)
+    #[arg(long, conflicts_with = "dir", hide = true)]
+    check: bool,
 }
 
 impl Dev {
@@ -103,11 +110,24 @@ impl Dev {
         folder.refuse_running()?;
         complete(&mut flags, &folder);
         // An earlier ring may have had more nodes. They start as well, to hand over their values.
-        let ports = ports::assign(first, 0..folder.nodes()?.max(self.nodes), &[])?;
+        let ports = ports::assign(self.host, first, 0..folder.nodes()?.max(self.nodes), &[])?;
         // With a hundred nodes, one of them has the default port of the page.
         let is_taken = ports.iter().flatten().any(|port| *port == self.page_port);
-        let page = ports::listen(if is_taken { 0 } else { self.page_port })?;
-        let mut plan = Plan::write(folder.path(), &ports, &self.shards, &flags, &round_trips)?;
+        let page = ports::listen(
+            Ipv4Addr::LOCALHOST,
+            if is_taken { 0 } else { self.page_port },
+        )?;
+        let mut plan = Plan::write(
+            folder.path(),
+            self.host,
+            &ports,
+            &self.shards,
+            &flags,
+            &round_trips,
+        )?;
+        if self.check {
+            return Ok(Exit::Ok);
+        }
 
         let (sender, events) = mpsc::channel();
         let told = sender.clone();

@@ -117,7 +117,12 @@ impl LocalRing<'_> {
         let index = self.plan.nodes.len();
         let number = u16::try_from(index).map_err(|_| Failure::usage("too many nodes"))?;
         let taken = self.plan.ports();
-        let ports = ports::assign(self.first, number..number.saturating_add(1), &taken)?;
+        let ports = ports::assign(
+            self.plan.host,
+            self.first,
+            number..number.saturating_add(1),
+            &taken,
+        )?;
         let started = self.plan.add(&ports[0]).and_then(|node| {
             let pid = self.fleet.launch(node)?;
             tell(node, pid);

@@ -10,6 +10,7 @@
 
 use std::fmt::Write as _;
 use std::fs;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use files::ca;
@@ -29,6 +30,7 @@ use crate::failure::Failure;
 #[derive(Debug)]
 pub(super) struct Plan {
     dir: PathBuf,
+    pub(super) host: Ipv4Addr,
     pub(super) nodes: Vec<PlannedNode>,
     settings: Vec<(String, String)>,
 }
@@ -48,6 +50,7 @@ pub(super) struct PlannedNode {
 impl Plan {
     pub(super) fn write(
         dir: &Path,
+        host: Ipv4Addr,
         ports: &[Ports],
         shards: &str,
         flags: &[Flag],
@@ -59,7 +62,7 @@ impl Plan {
             .filter(|it| matches!(it.key(), "admission" | "value_max"));
         let first = Vec::from_iter(first.cloned());
         let (own, settings) = (settings(shards, &first), settings(shards, flags));
-        let names: Vec<_> = ports.iter().map(|ports| address(ports[1])).collect();
+        let names: Vec<_> = ports.iter().map(|ports| address(host, ports[1])).collect();
         let (first, all) = (&names[0], names.join(", "));
         let must_meet = flags.iter().any(|flag| flag.key() == "bootstrap_expect");
         let mut nodes = Vec::new();
@@ -69,7 +72,7 @@ impl Plan {
                 0 => "",
                 _ => first,
             };
-            let mut node = PlannedNode::new(dir, index, ports)?;
+            let mut node = PlannedNode::new(dir, index, host, ports)?;
             let times = names
                 .iter()
                 .zip(round_trips.0.get(index).into_iter().flatten());
@@ -85,6 +88,7 @@ impl Plan {
         }
         let plan = Self {
             dir: dir.to_owned(),
+            host,
             nodes,
             settings,
         };
@@ -100,7 +104,7 @@ impl Plan {
     }
 
     pub(super) fn add(&mut self, ports: &Ports) -> Result<&PlannedNode, Failure> {
-        let mut node = PlannedNode::new(&self.dir, self.nodes.len(), ports)?;
+        let mut node = PlannedNode::new(&self.dir, self.nodes.len(), self.host, ports)?;
         node.write_ini(&self.nodes[0].addresses[1], &self.settings)?;
         node.config = Config::load(Some(&node.ini), [], &[])?;
         self.write_identity(&node)?;
@@ -148,7 +152,7 @@ impl Plan {
 }
 
 impl PlannedNode {
-    fn new(dir: &Path, index: usize, ports: &Ports) -> Result<Self, Failure> {
+    fn new(dir: &Path, index: usize, host: Ipv4Addr, ports: &Ports) -> Result<Self, Failure> {
         let folder = dir.join(format!("node-{index}"));
         fs::create_dir_all(&folder).map_err(|error| cannot_use(&folder, &error))?;
         Ok(Self {
@@ -156,7 +160,7 @@ impl PlannedNode {
             ini: folder.join("node.ini"),
             log: folder.join("log.txt"),
             config: Config::defaults(),
-            addresses: ports.map(address),
+            addresses: ports.map(|port| address(host, port)),
             round_trips: String::new(),
         })
     }
@@ -264,8 +268,8 @@ fn issue(ca: &Path, ring: &str, name: &NodeName, role: Role, out: &Path) -> Resu
     Ok(ca::issue(ca, &subject, &[], out)?)
 }
 
-fn address(port: u16) -> String {
-    format!("127.0.0.1:{port}")
+fn address(host: Ipv4Addr, port: u16) -> String {
+    format!("{host}:{port}")
 }
 
 const RING: &str = "dev";
@@ -284,6 +288,7 @@ mod tests {
         let flags: Vec<Flag> = set.iter().map(|text| Flag::set(text).unwrap()).collect();
         Plan::write(
             dir,
+            Ipv4Addr::LOCALHOST,
             &[[1, 2, 3, 10, 13], [4, 5, 6, 11, 14], [7, 8, 9, 12, 15]],
             "2",
             &flags,
