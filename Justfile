@@ -80,7 +80,7 @@ fuzz target="recovery" seconds="600":
 bench scenario="default" *options:
     cargo run --release --bin bench -- run {{scenario}} {{options}}
 
-# Lookups over `churn` on 16 nodes, or over `sizes` of the ring, into results/
+# Lookups over `churn`, over `sizes` of the ring, or over the interval to `stabilize`, into results/
 sweep name="churn" *options:
     bench/sweep {{name}} {{options}}
 

@@ -81,6 +81,8 @@ pub struct Plan {
     pub owners: Option<Arc<Owners>>,
     /// Whether the run itself ends nodes, brings them back, and then checks all values.
     pub has_churn: bool,
+    /// Whether the view also reads the bytes and the CPU time of the nodes.
+    pub meters_nodes: bool,
     /// Whether any error fails the run.
     pub is_strict: bool,
     /// Hides the progress.
@@ -225,6 +227,7 @@ impl Plan {
             out: None,
             owners: None,
             has_churn: false,
+            meters_nodes: false,
             is_strict: false,
             quiet: false,
             command: Vec::new(),

@@ -54,6 +54,9 @@ pub(crate) fn render(
     if let Some(seen) = Seen::of(summary) {
         page.element("p", &format!("This is {seen}."));
     }
+    if let Some(consistency) = summary.consistency() {
+        page.element("p", &format!("{consistency}."));
+    }
     for reason in overview::cautions(summary)
         .iter()
         .chain(&summary.bottleneck.reasons)

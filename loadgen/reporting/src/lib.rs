@@ -20,6 +20,7 @@ pub mod bottleneck;
 pub mod chord_paper;
 pub mod closing;
 pub mod conditions;
+pub mod consistency;
 pub mod curve;
 pub mod folder;
 pub mod hgrm;
@@ -48,6 +49,7 @@ pub use latency::Percentiles;
 use latency::{Figures, UNANSWERED};
 use serde::{Deserialize, Serialize};
 
+use self::consistency::Consistency;
 pub use self::judged::Judged;
 pub use self::mode::RingMode;
 use self::outcomes::Outcomes;
@@ -375,6 +377,9 @@ pub struct Churn {
     /// The counters and locks of `--judge`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub judged: Option<Judged>,
+    /// The lookups of `--consistency`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<Consistency>,
 }
 
 /// The settings of a ring that decide about the hops of lookups.
@@ -619,6 +624,10 @@ impl Summary {
     #[must_use]
     pub fn errors_total(&self) -> u64 {
         self.errors.iter().map(|e| e.count).sum()
+    }
+
+    fn consistency(&self) -> Option<Consistency> {
+        self.churn.as_ref()?.consistency
     }
 
     fn dropped_events(&self) -> u64 {

@@ -41,6 +41,7 @@ pub fn closing(summary: &Summary, review: &Review) -> Closing {
             counts.misdirected, counts.repeated
         ));
     }
+    figures.extend(summary.consistency().map(|it| it.to_string()));
     let mut cautions = cautions(summary);
     if summary.bottleneck.limited {
         cautions.push("the generator itself has limited this run; the details say why".to_owned());

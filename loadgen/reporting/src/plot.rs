@@ -8,6 +8,7 @@ pub(super) mod text;
 use anyhow::{Result, anyhow};
 
 pub use self::axis::Axis;
+use crate::stats::Spread;
 
 #[derive(Clone, PartialEq, Debug)]
 pub struct Plot {
@@ -29,6 +30,8 @@ pub struct Series {
     points: Vec<(f64, f64)>,
     /// Points whose height is only a lower bound. They are dashed or hollow.
     bounds: Vec<(f64, f64)>,
+    /// The two ends of each error bar.
+    error_bars: Vec<[(f64, f64); 2]>,
     shape: Shape,
     /// No line joins two points that are farther apart on the horizontal axis.
     step_max: f64,
@@ -111,6 +114,16 @@ impl Series {
         Self { bounds, ..self }
     }
 
+    /// Adds a bar across and a bar up for each of these points, unless its range there is empty.
+    pub(crate) fn with_error_bars(mut self, points: &[(Spread, Spread)]) -> Self {
+        let bars = points.iter().flat_map(|(x, y)| {
+            let across = [x.low, x.high].map(|it| (it, y.median));
+            [across, [y.low, y.high].map(|it| (x.median, it))]
+        });
+        self.error_bars = bars.filter(|[from, to]| from != to).collect();
+        self
+    }
+
     /// Leaves a gap between points that are more than `step_max` apart.
     pub(crate) fn with_gaps(self, step_max: f64) -> Self {
         Self { step_max, ..self }
@@ -127,6 +140,7 @@ impl Series {
             label: label.to_owned(),
             points: points.into_iter().collect(),
             bounds: Vec::new(),
+            error_bars: Vec::new(),
             shape,
             step_max: f64::INFINITY,
             is_companion: false,
@@ -179,7 +193,8 @@ impl Plot {
     /// # Errors
     /// If there is no point, or a point that the axes cannot show.
     pub fn svg(&self) -> Result<String> {
-        let points = || self.points().map(|(_, point)| point);
+        let ends = || self.series.iter().flat_map(|it| it.error_bars.concat());
+        let points = || self.points().map(|(_, point)| point).chain(ends());
         let across = self.across.over(points().map(|it| it.0).chain(self.end));
         let up = self.up.over(points().map(|it| it.1));
         let named = |error| anyhow!("{}: {error}", self.name);

@@ -37,6 +37,8 @@ pub(crate) struct Part {
     /// All requests, lookups included.
     pub(crate) requests: Samples,
     pub(crate) lookups: Samples,
+    #[serde(skip)]
+    pub(crate) reads: Samples,
     /// The lookups by their mode. A stored log may lack the modes of those without an answer.
     modes: BTreeMap<String, Samples>,
 }
@@ -110,6 +112,8 @@ impl Part {
         };
         if tag == "lookup" {
             self.lookups.latencies.add(latencies);
+        } else if tag == "get" {
+            self.reads.latencies.add(latencies);
         } else if let Some(mode) = Hops::parse_waits_tag(tag) {
             let waits = Latencies::split(latencies.answers(), latencies.len());
             self.mode(mode).latencies.add(&waits);

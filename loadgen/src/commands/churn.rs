@@ -6,6 +6,7 @@
 mod calls;
 mod course;
 mod forecast;
+mod groups;
 mod ledger;
 mod majority;
 pub(crate) mod partitions;
@@ -26,6 +27,7 @@ use driver::recording::{HistoryPace, Recording};
 use driver::run::expiry::expire_keys;
 use driver::run::{Outcome, RunError, audit, dataset, make_dir};
 use driver::workload::dataset::Dataset;
+use reporting::consistency::Consistency;
 use reporting::review::Review;
 use reporting::verdict::FOREIGN_VALUES;
 use reporting::{Churn, DROPPED_EVENTS, Judged, Kept, RingSettings};
@@ -38,6 +40,7 @@ use super::fleet::{Fleet, Stopped, facts};
 use super::view::View;
 use super::view::journal::{Fate, ORDER_FAILED};
 pub(crate) use course::{Agenda, Course, Habits};
+use groups::Groups;
 use ledger::Ledger;
 pub(crate) use ledger::Promise;
 use majority::{Care, Majority};
@@ -55,15 +58,29 @@ pub(crate) fn run<T>(
     stopped: &Stopped,
     show: impl FnOnce(Outcome, Review) -> T,
 ) -> Result<T, RunError> {
-    // Mistakes are told before a ring is started.
-    arguments.course()?;
-    http_client::password::Bearer::from_environment().map_err(|it| SetupError(it.to_string()))?;
+    check(arguments)?;
     let dev = match arguments.nodes() {
-        Nodes::Dev(count, flags) => Some(DevRing::start(count, &flags, arguments.timeout())),
+        Nodes::Dev(plan) => Some(DevRing::start(plan, arguments.timeout())),
         Nodes::Fleet(_) | Nodes::Elsewhere(_) => None,
     };
     let dev = dev.transpose().map_err(RunError::Ring)?;
     run_at(arguments, dev.as_ref(), command, interrupt, stopped, show)
+}
+
+/// Finds the mistakes that show without a running ring.
+pub(super) fn check(arguments: &ChurnArgs) -> Result<(), SetupError> {
+    http_client::password::Bearer::from_environment().map_err(|it| SetupError(it.to_string()))?;
+    let Nodes::Dev(ring) = arguments.nodes() else {
+        // The size of the ring is still unknown.
+        return arguments.agenda(1).map(drop);
+    };
+    let nodes = usize::from(ring.nodes);
+    let course = arguments.agenda(nodes)?.course;
+    course.check(nodes, true, arguments.load.length())?;
+    majority(arguments, ring.copies())?;
+    // Only the number of the targets matters to the checks of a plan.
+    let names = vec!["127.0.0.1:1".to_owned(); nodes];
+    arguments.plan(&names, Path::new(""), Vec::new()).map(drop)
 }
 
 /// Like [`run`]. The caller has started the ring of `--dev`.
@@ -82,7 +99,7 @@ pub(super) fn run_at<T>(
     let agenda = arguments.agenda(fleet.sound_nodes().len())?;
     agenda
         .course
-        .check(&fleet, arguments.load.length())
+        .check(names.len(), fleet.is_dev(), arguments.load.length())
         .map_err(SetupError)?;
     let identity = match dev {
         Some(dev) => dev.identity(),
@@ -94,14 +111,16 @@ pub(super) fn run_at<T>(
     let census = runtime.block_on(facts::census(&fleet));
     let (census, copies) = census.map_err(RunError::Ring)?;
     let majority = majority(arguments, copies)?;
-    let view = View::new(&census, Some(fleet.clone()), identity);
+    let view = View::new(&census, Some(fleet.clone()), identity, &plan);
     plan.owners = Some(view.owners.clone());
 
     // The split into rest and churn is read from the histogram log, so every run needs a folder.
     let scratch = super::run::scratch_folder(plan.out.as_deref())?;
     plan.out = plan.out.or(scratch.as_ref().map(|it| it.path().to_owned()));
-    if dev.is_none() && arguments.causes_churn() {
-        announce(&fleet, &agenda, majority);
+    match dev {
+        Some(dev) if !plan.quiet => dev.caution().into_iter().for_each(say),
+        None if agenda.has_events() => announce(&fleet, &agenda, majority),
+        Some(_) | None => {}
     }
 
     let data = dataset(&plan);
@@ -210,6 +229,7 @@ struct Trial<'a> {
 struct Ending {
     kept: Kept,
     judged: Option<Judged>,
+    consistency: Option<Consistency>,
     /// Whether the ring is a cache that lacks values, although it has evicted none.
     denies_eviction: bool,
     failures: Vec<String>,
@@ -284,8 +304,11 @@ impl Trial<'_> {
         let nodes = Box::new(move || fleet.history_nodes());
         let work = |it: Arc<Recording>| it.start(nodes, seed, stopped);
         let clients = self.recording.clone().map(work);
+        let checks_consistency = self.arguments.checks_consistency();
+        let groups = checks_consistency.then(|| Groups::new(self.fleet.clone(), self.plan));
         let terms = Terms {
             ledger: self.ledger.clone(),
+            groups: groups.clone(),
             partitions: self.arguments.partitions(),
             grace: self.arguments.timeout().unwrap_or(GRACE_MAX).min(GRACE_MAX),
             interrupt: self.interrupt,
@@ -294,6 +317,9 @@ impl Trial<'_> {
         drop(stop);
         let mut ending = Ending::default();
         ending.note("the partition could not end", partitions::heal());
+        if let Some(groups) = groups {
+            ending.consistency = Some(groups.finish().await);
+        }
         if let Some((clients, recording)) = clients.zip(self.recording.as_ref()) {
             let ended = clients.await.map_err(io::Error::from);
             ending.note("--history", ended.and_then(|()| recording.flush()));
@@ -363,6 +389,7 @@ impl Trial<'_> {
             ring: self.settings.clone(),
             kept: ending.kept,
             judged: ending.judged,
+            consistency: ending.consistency,
         });
         let dropped = fates.iter().filter(|it| matches!(it, Fate::Dropped(_)));
         summary.set_metric(DROPPED_EVENTS, "events", dropped.count() as u64);

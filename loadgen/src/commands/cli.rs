@@ -76,7 +76,7 @@ pub(crate) enum Command {
         /// The folder, which must exist
         out: PathBuf,
     },
-    /// Make one run for each rate, session or size of the ring, and draw latency and hops over that value
+    /// Make runs for each rate, session, size or setting of the ring, and draw latency, hops and costs over that value
     #[command(after_help = SWEEP)]
     Sweep(SweepArgs),
     /// Check whether a history is linearizable. Exits with 1 if not, and with 3 if that is undecided
@@ -115,12 +115,13 @@ A wrong or lost value ends the search, and fails it. With --strict, a rate with 
 ";
 
 const SWEEP: &str = "\
-Exactly one of --rate, --session and --dev has a list:
-  loadgen sweep --dev 4 --session 8s,20s --duration 10s --out sweep
+Exactly one of --rate, --session, --dev and --vary has a list:
+  loadgen sweep --dev 4 --session none,20s,8s --duration 10s --out sweep
 
-Without a session, --ring needs no commands. With the usual ports and without --judge, each point is
-then a `loadgen run`, which needs no password and has no last check of the values. --shape only turns
---half-life into a session. The file of --history lies in the folder of each run.
+Without a session, --ring needs no commands. With the usual ports and without --judge or
+--consistency, each point is then a `loadgen run`, which needs no password and has no last check of
+the values. --shape only turns --half-life into a session.
+The file of --history lies in the folder of each run.
 ";
 
 #[derive(Debug, Args)]
@@ -262,6 +263,8 @@ pub(crate) struct LoadArgs {
     /// Show neither progress nor the result table
     #[arg(short, long)]
     pub(crate) quiet: bool,
+    #[arg(skip)]
+    meters_nodes: bool,
 }
 
 #[derive(Debug, Args)]
@@ -295,7 +298,7 @@ struct PaceArgs {
     /// answer for twice --deadline
     #[arg(short = 'n', long, value_parser = count)]
     requests: Option<u64>,
-    /// Seed of arrivals, key choice and request mix
+    /// Seed of arrivals, key choice and request mix, and of the ring of --dev and its churn
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
@@ -559,7 +562,7 @@ impl LoadArgs {
         (plan.warmup, plan.duration, plan.requests) = (pace.warmup, duration, pace.requests);
         plan.preload = self.data.preload && !matches!(plan.protocol, Protocol::Echo { .. });
         plan.key_prefix.clone_from(&self.data.key_prefix);
-        plan.is_strict = self.strict;
+        (plan.is_strict, plan.meters_nodes) = (self.strict, self.meters_nodes);
         plan.keeps_keys = self.data.keep;
         plan.confirm = match self.data.confirm {
             ConfirmArg::Each => Confirm::Each,

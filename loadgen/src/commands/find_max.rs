@@ -100,10 +100,7 @@ pub(crate) fn find(
         written: dataset(plan),
         search: Search::default(),
         doubt: None,
-        series: Series {
-            curve,
-            out: plan.out.clone(),
-        },
+        series: Series::new(curve, plan.out.clone())?,
     };
     let error = runs.search(limit).err();
     // The keys get their lifetime only after the last run.
@@ -229,9 +226,7 @@ impl Runs<'_> {
             .filter(|_| !has_findings)
             .map(|at| &curve.points[at])
         {
-            curve
-                .verdict
-                .add(&curve.variable.folder(&point.value), &point.verdict);
+            curve.verdict.add(&point.folder, &point.verdict);
         }
         if found.is_none() && !has_findings {
             curve

@@ -161,6 +161,9 @@ impl Fleet {
 
     /// The end of the run neither starts this node nor waits for it.
     pub(crate) fn excuse(&self, node: usize) {
+        if self.is_dev() {
+            self.forget_absence(&mut self.away(), node);
+        }
         let mut nodes = self.nodes.write().unwrap_or_else(PoisonError::into_inner);
         nodes[node].is_excused = true;
     }
@@ -171,7 +174,7 @@ impl Fleet {
             name: node.p2p.clone(),
             resp: node.open_resp(),
         };
-        nodes.iter().map(node).collect()
+        nodes.iter().filter(|it| !it.is_excused).map(node).collect()
     }
 
     /// Whether the nodes are those of `chordite dev`.
@@ -245,9 +248,13 @@ impl Fleet {
     pub(crate) fn note_ready(&self, node: usize) {
         let mut away = self.away();
         if self.is_dev() || away.get(&node).is_some_and(|it| it.recalled_at.is_some()) {
-            away.remove(&node);
-            self.stopped.names().remove(&self.node(node).p2p);
+            self.forget_absence(&mut away, node);
         }
+    }
+
+    fn forget_absence(&self, away: &mut BTreeMap<usize, Absence>, node: usize) {
+        away.remove(&node);
+        self.stopped.names().remove(&self.node(node).p2p);
     }
 
     /// Starts all nodes that are not running, and waits until all values have their copies.

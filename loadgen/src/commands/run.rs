@@ -79,7 +79,7 @@ fn follow(
     };
     let runtime = runtime()?;
     let fleet = runtime.block_on(find_fleet(census, identity));
-    let view = View::new(census, fleet.map(Arc::new), identity.clone());
+    let view = View::new(census, fleet.map(Arc::new), identity.clone(), &plan);
     let targets = census
         .nodes
         .iter()

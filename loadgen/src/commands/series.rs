@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
+use driver::protocol::dialect::SetupError;
 use driver::run::RunError;
 use reporting::closing::Closing;
-use reporting::curve::{Curve, Point};
+use reporting::curve::{Curve, Point, earlier_result};
 
 /// The result of several runs.
 pub(crate) struct Conclusion {
@@ -18,17 +19,28 @@ pub(crate) struct Conclusion {
 pub(super) struct Series {
     pub(super) curve: Curve,
     /// The folder of the page, which has a folder for each run.
-    pub(super) out: Option<PathBuf>,
+    out: Option<PathBuf>,
 }
 
 impl Series {
+    /// Refuses a folder with earlier results. They may have taken hours, and would mix with the new ones.
+    pub(super) fn new(curve: Curve, out: Option<PathBuf>) -> Result<Self, SetupError> {
+        match out.as_deref().and_then(earlier_result) {
+            Some(file) => Err(SetupError(format!(
+                "--out has earlier results, such as {}: give another folder, or remove them",
+                file.display()
+            ))),
+            None => Ok(Self { curve, out }),
+        }
+    }
+
     pub(super) fn folder(&self, value: &str) -> Option<PathBuf> {
         Some(self.out.as_ref()?.join(self.curve.variable.folder(value)))
     }
 
-    /// Adds a point, or replaces that of the same value as its run has replaced the folder.
+    /// Adds a point, or replaces the one whose folder its run has taken.
     pub(super) fn add(&mut self, point: Point) {
-        self.curve.points.retain(|it| it.value != point.value);
+        self.curve.points.retain(|it| it.folder != point.folder);
         self.curve.points.push(point);
     }
 

@@ -1,24 +1,26 @@
-//! `loadgen sweep`: one run for each rate, session or size of the ring, and a curve through them.
+//! `loadgen sweep`: runs for each rate, session, size or setting of the ring, and a curve through them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use driver::console::say;
+use driver::protocol::dialect::SetupError;
 use driver::run::digest::NOTHING_SENT;
 use driver::run::{Outcome, RunError, survey};
 use reporting::Summary;
 use reporting::curve::{Curve, Variable};
 use reporting::review::Review;
-use reporting::seen::Seen;
 use reporting::verdict::Verdict;
+use tempfile::TempDir;
 
 use super::churn;
-use super::cli::sweep::SweepArgs;
+use super::cli::sweep::{Step, SweepArgs, flag};
 use super::cli::{ChurnArgs, Nodes};
-use super::fleet::dev_ring::DevRing;
-use super::fleet::{BACK_MAX, Stopped};
+use super::fleet::dev_ring::{DevPlan, DevRing};
+use super::fleet::{BACK_MAX, Fleet, Stopped};
 use super::run;
 use super::series::{Conclusion, Series};
 
@@ -29,58 +31,75 @@ pub(crate) fn sweep(
     interrupt: &Arc<AtomicBool>,
     stopped: &Stopped,
 ) -> Result<Conclusion, RunError> {
-    let (variable, values) = arguments.list()?;
-    let title = match variable {
-        Variable::Rate => "Sweep over the rate",
-        Variable::Session => "Sweep over churn",
-        Variable::Nodes => "Sweep over the size of a local ring",
+    // The figures of a point are read from the files of its run.
+    let out = arguments.out();
+    let scratch = run::scratch_folder(out.as_deref())?;
+    let folder = out.as_deref().or(scratch.as_ref().map(TempDir::path));
+    let (variable, steps) = arguments.steps(folder.expect("one of them exists"))?;
+    check(&variable, &steps)?;
+    let title = match &variable {
+        Variable::Rate => "Sweep over the rate".to_owned(),
+        Variable::Session => "Sweep over churn".to_owned(),
+        Variable::Nodes => "Sweep over the size of a local ring".to_owned(),
+        Variable::Setting { key, .. } => format!("Sweep over {key}"),
     };
     let mut sweep = Sweep {
-        series: Series {
-            curve: Curve::new(title, command, variable),
-            out: arguments.out(),
-        },
+        series: Series::new(Curve::new(&title, command, variable), out)?,
         interrupt,
         stopped,
         dev: None,
         has_findings: false,
     };
-    // The figures of a point are read from the files of its run.
-    let scratch = super::run::scratch_folder(sweep.series.out.as_deref())?;
-    let point = |(place, value): (usize, &String)| {
-        let scratch = || scratch.as_ref().map(|it| it.path().to_owned());
-        arguments.point(variable, place, sweep.series.folder(value).or_else(scratch))
-    };
-    let points: Vec<_> = values
-        .iter()
-        .enumerate()
-        .map(point)
-        .collect::<Result<_, _>>()?;
-    let error = sweep.measure_all(values.iter().zip(points).collect()).err();
-    sweep.conclude(values.len(), error)
+    let planned = steps.len();
+    let error = sweep.measure_all(steps).err();
+    sweep.conclude(planned, error)
+}
+
+/// Finds a wrong value before the first run, which may be hours before its own.
+fn check(variable: &Variable, steps: &[Step]) -> Result<(), SetupError> {
+    let mut values = BTreeSet::new();
+    for Step {
+        value, arguments, ..
+    } in steps.iter().filter(|it| values.insert(&it.value))
+    {
+        let wrong = |why: String| SetupError(format!("with {}: {why}", flag(variable, value)));
+        churn::check(arguments).map_err(|it| wrong(it.0))?;
+        if let Nodes::Dev(ring) = arguments.nodes() {
+            ring.check().map_err(|it| wrong(it.to_string()))?;
+        }
+    }
+    Ok(())
 }
 
 struct Sweep<'a> {
     series: Series,
     interrupt: &'a Arc<AtomicBool>,
     stopped: &'a Stopped,
-    /// The local ring and its size. It serves all points that have that size.
-    dev: Option<(u16, DevRing)>,
+    /// The local ring. It serves the next point too, if that would get the same one.
+    dev: Option<DevRing>,
     /// Whether a run has found a fault, rather than failed as a whole.
     has_findings: bool,
 }
 
 impl Sweep<'_> {
-    fn measure_all(&mut self, points: Vec<(&String, ChurnArgs)>) -> Result<(), RunError> {
-        let (count, flag) = (points.len(), self.series.curve.variable.name());
-        let mut targets = Vec::new();
-        for (place, (value, arguments)) in points.into_iter().enumerate() {
+    fn measure_all(&mut self, steps: Vec<Step>) -> Result<(), RunError> {
+        let (count, mut targets) = (steps.len(), Vec::new());
+        for (
+            place,
+            Step {
+                value,
+                name,
+                arguments,
+            },
+        ) in steps.into_iter().enumerate()
+        {
             if self.interrupt.load(Ordering::Relaxed) {
                 break;
             }
             let (is_quiet, length) = (arguments.load.quiet, arguments.load.length());
             if !is_quiet {
-                say(format!("point {} of {count}: --{flag} {value}", place + 1));
+                let flag = flag(&self.series.curve.variable, &value);
+                say(format!("point {} of {count}: {flag}", place + 1));
             }
             self.await_whole(&arguments, &targets)?;
             let (Outcome { mut summary, .. }, review) = self.measure(arguments)?;
@@ -90,9 +109,12 @@ impl Sweep<'_> {
             summary
                 .failure
                 .take_if(|it| is_cut_off && it == NOTHING_SENT);
-            self.judge(value, &summary);
+            self.judge(&name, &summary);
             if !is_cut_off {
-                let point = self.series.curve.point(value, &summary, &review);
+                let mut point = self.series.curve.point(&value, &summary, &review);
+                point.folder = name;
+                let caution = self.dev.as_ref().and_then(DevRing::caution);
+                point.cautions.extend(caution.map(str::to_owned));
                 // The answer follows on standard output.
                 let rows = self.series.curve.table([&point]).into_iter();
                 rows.filter(|_| !is_quiet && place + 1 < count)
@@ -104,7 +126,9 @@ impl Sweep<'_> {
             if summary.failure.is_some() {
                 break;
             }
-            if Seen::of(&summary).is_some_and(|it| it.joins > 0) {
+            // A node may also have joined after the measured part.
+            let mut events = summary.churn.iter().flat_map(|it| &it.events);
+            if events.any(|it| it.what == "join") {
                 self.dev = None;
             }
             targets = summary.targets;
@@ -120,23 +144,21 @@ impl Sweep<'_> {
             Ok(mut arguments) => return run::run(&mut arguments, command, self.interrupt, keep),
             Err(arguments) => arguments,
         };
-        if let Nodes::Dev(count, flags) = arguments.nodes()
-            && self.dev.as_ref().is_none_or(|it| it.0 != count)
+        if let Nodes::Dev(plan) = arguments.nodes()
+            && self.dev.as_ref().is_none_or(|it| it.plan != plan)
         {
             // The new ring gets the folder of the old one.
             self.dev = None;
-            let ring = DevRing::start(count, &flags, arguments.timeout());
-            self.dev = Some((count, ring.map_err(RunError::Ring)?));
+            self.dev = Some(start_ring(plan, arguments.timeout())?);
         }
-        let dev = self.dev.as_ref().map(|it| &it.1);
+        let dev = self.dev.as_ref();
         churn::run_at(&arguments, dev, command, self.interrupt, self.stopped, keep)
     }
 
     /// A run counts for the verdict even if it was too short for a point.
-    fn judge(&mut self, value: &str, summary: &Summary) {
-        let (curve, verdict) = (&mut self.series.curve, Verdict::of(summary));
-        let name = curve.variable.folder(value);
-        curve.verdict.add(&name, &verdict);
+    fn judge(&mut self, name: &str, summary: &Summary) {
+        let verdict = Verdict::of(summary);
+        self.series.curve.verdict.add(name, &verdict);
         self.has_findings |= !verdict.faults.is_empty() && !summary.has_only_failed();
     }
 
@@ -190,6 +212,17 @@ impl Sweep<'_> {
             error,
         })
     }
+}
+
+/// Waits until the new ring has all its copies, because that work would count as a cost of its first point.
+fn start_ring(plan: DevPlan, limit: Option<Duration>) -> Result<DevRing, RunError> {
+    let ring = DevRing::start(plan, limit).map_err(RunError::Ring)?;
+    let settle = async {
+        let fleet = Fleet::find(ring.page, Stopped::default()).await?;
+        Arc::new(fleet).bring_back(limit).await
+    };
+    run::runtime()?.block_on(settle).map_err(RunError::Ring)?;
+    Ok(ring)
 }
 
 const CENSUS_PAUSE: Duration = Duration::from_secs(1);

@@ -6,6 +6,7 @@
 //! it also knows when a node has its slots, whether the ring has retired a node, and why all nodes were silent.
 
 mod contact;
+mod costs;
 mod inquiries;
 pub(super) mod journal;
 mod probing;
@@ -15,6 +16,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
+use driver::plan::Plan;
 use driver::plan::owners::{Owners, Retry};
 use driver::protocol::probe::Sign;
 use driver::run::survey::Census;
@@ -26,6 +28,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use self::costs::Span;
 use self::inquiries::Witness;
 use self::journal::{Fate, Journal, Record};
 use self::sight::{AILING_MAX, Change, Sight, Stage};
@@ -40,6 +43,8 @@ pub(super) struct View {
     members_at_start: u32,
     journal: Mutex<Journal>,
     witnesses: Mutex<Vec<Witness>>,
+    /// The work of the nodes, if the run measures it.
+    spans: Option<Mutex<Vec<Span>>>,
     /// Ends the pauses of the probes when a node gets an order.
     pub(super) alert: Notify,
     tasks: Mutex<JoinSet<()>>,
@@ -48,7 +53,12 @@ pub(super) struct View {
 
 impl View {
     /// The nodes of the census keep their order. Those that only the fleet has follow them.
-    pub(super) fn new(census: &Census, fleet: Option<Arc<Fleet>>, identity: PathBuf) -> Arc<Self> {
+    pub(super) fn new(
+        census: &Census,
+        fleet: Option<Arc<Fleet>>,
+        identity: PathBuf,
+        plan: &Plan,
+    ) -> Arc<Self> {
         let listed = fleet.iter().flat_map(|it| it.nodes());
         let down = listed
             .filter(|it| it.was_down)
@@ -77,6 +87,7 @@ impl View {
             identity,
             journal: Mutex::new(journal),
             witnesses: Mutex::default(),
+            spans: plan.meters_nodes.then(Mutex::default),
             alert: Notify::new(),
             tasks: Mutex::default(),
             ended_at: OnceLock::new(),
@@ -190,6 +201,8 @@ impl View {
         );
         summary.set_metric(UNEXPLAINED_REPEATS, "requests", failed as u64);
         summary.set_metric(UNPLANNED_ENDS, "events", record.unplanned);
+        let costs = self.costs(Duration::from_secs_f64(summary.wall_s));
+        summary.metrics.extend(costs.into_iter().flatten());
         summary.outages.extend(record.lost_contact);
         summary.churn = (!record.events.is_empty()).then(|| Churn {
             course: NO_COURSE.to_owned(),

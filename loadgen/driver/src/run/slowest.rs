@@ -95,6 +95,56 @@ impl Slowest {
 mod tests {
     use super::*;
     use crate::workload::Request;
+    use crate::workload::dataset::Data;
+    use crate::workload::keyspace::Popularity;
+    use crate::workload::payload::ValueSizes;
+
+    #[test]
+    fn a_request_has_its_times_node_key_and_route() {
+        let data = Dataset::new(&Data {
+            keys: 9,
+            popularity: Popularity::Uniform,
+            data_seed: 1,
+            sizes: ValueSizes::Fixed(8),
+            ttl_s: 0,
+        });
+        let request = Request {
+            kind: Kind::Lookup(proto::message::LookupMode::Iterative),
+            key: 7,
+            sequence: 0,
+            bytes: 0,
+        };
+        let (mut slowest, mut pending) =
+            (Slowest::default(), Pending::new(request, 3_000_000, true));
+        slowest.note(&pending, "never sent", None, 4_000_000);
+        (pending.sent_ns, pending.target) = (5_000_000, Some(2));
+        let route = Route {
+            rpcs: 3,
+            timeouts: 1,
+            cached: false,
+        };
+        slowest.note(&pending, "late", Some(route), 9_500_000);
+        let unsent = SlowRequest {
+            due_s: 0.002,
+            latency_ms: 1.0,
+            kind: "lookup".to_owned(),
+            mode: Some("iterative".to_owned()),
+            outcome: "never sent".to_owned(),
+            key: key_text(&data.key(7)),
+            ..SlowRequest::default()
+        };
+        let late = SlowRequest {
+            latency_ms: 6.5,
+            service_ms: Some(4.5),
+            outcome: "late".to_owned(),
+            node: Some("db2".to_owned()),
+            hops: Some(3),
+            timeouts: Some(1),
+            ..unsent.clone()
+        };
+        let name_of = |number| Some(format!("db{number}"));
+        assert_eq!(slowest.requests(1_000_000, &data, name_of), [unsent, late]);
+    }
 
     #[test]
     fn the_slowest_are_kept_in_bounded_memory_whatever_their_order() {

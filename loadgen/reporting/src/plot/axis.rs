@@ -2,10 +2,14 @@
 
 use anyhow::{Result, ensure};
 
+use super::text;
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Axis {
     pub(super) label: String,
     scale: Scale,
+    /// The labels of the whole numbers from 0, if these stand for something else.
+    names: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,6 +40,17 @@ impl Axis {
         Self::new(label, Scale::Whole)
     }
 
+    /// An axis with these names at equal distances. The figure of a name is its place among them.
+    pub(crate) fn named(label: &str, names: &[String]) -> Self {
+        Self {
+            names: names
+                .iter()
+                .map(|it| text::shortened(it, NAME_WIDTH_MAX))
+                .collect(),
+            ..Self::whole(label)
+        }
+    }
+
     /// The time of a run in seconds.
     pub(crate) fn seconds() -> Self {
         Self::new("time since the measurement began", Scale::Seconds)
@@ -52,7 +67,7 @@ impl Axis {
     }
 
     /// The range that shows all `figures`.
-    pub(super) fn over(&self, figures: impl Iterator<Item = f64>) -> Result<Range> {
+    pub(super) fn over(&self, figures: impl Iterator<Item = f64>) -> Result<Range<'_>> {
         let none = (f64::INFINITY, f64::NEG_INFINITY);
         let (low, high) = figures.fold(none, |(low, high), it| (low.min(it), high.max(it)));
         ensure!(low.is_finite() && high.is_finite(), "no points");
@@ -68,12 +83,21 @@ impl Axis {
             Scale::Logarithmic | Scale::Microseconds => decades(low, high),
             Scale::Percentiles => (low.min(1.0), high.max(10.0) * 1.2),
         };
-        Ok(Range { scale, low, high })
+        Ok(Range {
+            scale,
+            low,
+            high,
+            names: &self.names,
+        })
     }
 
     fn new(label: &str, scale: Scale) -> Self {
         let label = label.to_owned();
-        Self { label, scale }
+        Self {
+            label,
+            scale,
+            names: Vec::new(),
+        }
     }
 }
 
@@ -88,13 +112,14 @@ impl Scale {
 
 /// The figures that an axis shows.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Range {
+pub(super) struct Range<'a> {
     scale: Scale,
     low: f64,
     high: f64,
+    names: &'a [String],
 }
 
-impl Range {
+impl Range<'_> {
     /// The place of a figure, from 0 at the start of the axis to 1 at its end.
     pub(super) fn place(&self, figure: f64) -> f64 {
         match self.scale.is_logarithmic() {
@@ -122,6 +147,9 @@ impl Range {
     }
 
     pub(super) fn label(&self, figure: f64) -> String {
+        if let Some(name) = self.names.get(figure as usize) {
+            return name.clone();
+        }
         match self.scale {
             Scale::Linear | Scale::Whole | Scale::Logarithmic => number(figure),
             Scale::Seconds => format!("{} s", number(figure)),
@@ -218,6 +246,8 @@ fn number(figure: f64) -> String {
 
 const ROUND: [f64; 3] = [1.0, 2.0, 5.0];
 const TICKS_MAX: u8 = 10;
+/// In units of the font size.
+const NAME_WIDTH_MAX: f64 = 7.0;
 
 #[cfg(test)]
 mod tests {

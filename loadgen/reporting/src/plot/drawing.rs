@@ -7,7 +7,7 @@ use super::axis::Range;
 use super::text::{self, escape};
 use super::{Plot, Series, Shape};
 
-pub(super) fn draw(plot: &Plot, across: Range, up: Range) -> String {
+pub(super) fn draw<'a>(plot: &'a Plot, across: Range<'a>, up: Range<'a>) -> String {
     let (width, height, em) = if plot.is_small { SMALL } else { LARGE };
     let mut drawing = Drawing {
         plot,
@@ -40,8 +40,8 @@ pub(super) fn draw(plot: &Plot, across: Range, up: Range) -> String {
 struct Drawing<'a> {
     plot: &'a Plot,
     svg: String,
-    across: Range,
-    up: Range,
+    across: Range<'a>,
+    up: Range<'a>,
     /// The size of the font.
     em: f64,
     width: f64,
@@ -159,6 +159,9 @@ impl<'a> Drawing<'a> {
     fn series(&mut self, index: usize, series: &Series, colour: &str) {
         let (top, bottom) = (self.frame.top, self.frame.bottom);
         let runs = (series.points).chunk_by(|a, b| (b.0 - a.0).abs() <= series.step_max);
+        for bar in &series.error_bars {
+            self.error_bar(*bar, colour);
+        }
         match series.shape {
             Shape::Line => {
                 runs.for_each(|run| self.polyline(run, &solid(colour)));
@@ -187,6 +190,20 @@ impl<'a> Drawing<'a> {
         if series.shape != Shape::Line {
             self.dots(index, &series.bounds, &hollow(colour), "≥");
         }
+    }
+
+    /// Draws a line along one axis, with a short one across each of its ends.
+    fn error_bar(&mut self, ends: [(f64, f64); 2], colour: &str) {
+        let cap = if ends[0].0 == ends[1].0 {
+            "m-4 0h8"
+        } else {
+            "m0 -4v8"
+        };
+        let [from, to] = ends.map(|(x, y)| format!("{:.1} {:.1}", self.x(x), self.y(y)));
+        let _ = writeln!(
+            self.svg,
+            "<path class=\"error\" d=\"M{from}{cap}M{from}L{to}{cap}\" stroke=\"{colour}\" fill=\"none\"/>"
+        );
     }
 
     fn bars(&mut self, index: usize, series: &Series, colour: &str) {
@@ -223,12 +240,11 @@ impl<'a> Drawing<'a> {
 
     /// The figures of a point, which the browser shows under the pointer.
     fn note(&self, series: &Series, (x, y): (f64, f64), sign: &str) -> String {
-        let (label, x, y) = (
-            escape(&series.label),
-            self.across.label(x),
-            self.up.label(y),
-        );
-        format!("<title>{label}: {x}, {sign}{y}</title>")
+        let (label, x, y) = (&series.label, self.across.label(x), self.up.label(y));
+        format!(
+            "<title>{}</title>",
+            escape(&format!("{label}: {x}, {sign}{y}"))
+        )
     }
 
     fn polyline(&mut self, points: &[(f64, f64)], style: &str) {

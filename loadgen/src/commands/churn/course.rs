@@ -6,7 +6,7 @@ use std::time::Duration;
 use reporting::seen::NO_COURSE;
 
 use super::script::{self, Event, What};
-use crate::commands::fleet::{End, Fleet};
+use crate::commands::fleet::End;
 use crate::commands::view::journal::Fate;
 
 /// When nodes end.
@@ -17,13 +17,16 @@ pub(crate) enum Course {
 }
 
 impl Course {
-    /// Checks that a script fits the ring, and a measurement of this length.
-    pub(super) fn check(&self, fleet: &Fleet, length: Option<Duration>) -> Result<(), String> {
+    /// Checks that a script fits a ring of so many nodes, and a measurement of this length.
+    pub(super) fn check(
+        &self,
+        nodes: usize,
+        may_join: bool,
+        length: Option<Duration>,
+    ) -> Result<(), String> {
         match self {
             Self::Habits(_) => Ok(()),
-            Self::Script(events) => {
-                script::check(events, fleet.nodes().len(), fleet.is_dev(), length)
-            }
+            Self::Script(events) => script::check(events, nodes, may_join, length),
         }
     }
 }
@@ -68,6 +71,8 @@ pub(crate) struct Agenda {
     pub(super) course: Course,
     /// For a script that the user has not written.
     words: Option<String>,
+    /// Whether a new node joins instead of the return of each one that ends.
+    pub(super) replaces: bool,
 }
 
 impl From<Course> for Agenda {
@@ -75,6 +80,7 @@ impl From<Course> for Agenda {
         Self {
             course,
             words: None,
+            replaces: false,
         }
     }
 }
@@ -84,8 +90,8 @@ impl Agenda {
     pub(crate) fn empty(has_partitions: bool) -> Self {
         let words = if has_partitions { "no ends" } else { NO_COURSE };
         Self {
-            course: Course::Script(Vec::new()),
             words: Some(words.to_owned()),
+            ..Course::Script(Vec::new()).into()
         }
     }
 
@@ -115,11 +121,19 @@ impl Agenda {
         };
         let [word, _] = end.orders();
         Ok(Self {
-            course: Course::Script((0..ends as u32).map(event).collect()),
             words: Some(format!(
                 "{ends} times {word}, every {every:.1?}, back after {absence:?}"
             )),
+            ..Course::Script((0..ends as u32).map(event).collect()).into()
         })
+    }
+
+    pub(crate) fn replacing(self, replaces: bool) -> Self {
+        Self { replaces, ..self }
+    }
+
+    pub(crate) fn has_events(&self) -> bool {
+        !matches!(&self.course, Course::Script(events) if events.is_empty())
     }
 
     /// Only the user's own script may end the last node.
@@ -136,7 +150,15 @@ impl Agenda {
     }
 
     /// Each event of the user's script that did not happen is marked with its reason.
-    pub(super) fn describe(&self, fates: &[Fate]) -> String {
+    pub(crate) fn describe(&self, fates: &[Fate]) -> String {
+        let events = self.describe_events(fates);
+        match self.replaces {
+            true => format!("{}; each time as a new node", events.trim_end_matches("; ")),
+            false => events,
+        }
+    }
+
+    fn describe_events(&self, fates: &[Fate]) -> String {
         let (Course::Script(events), None) = (&self.course, &self.words) else {
             return self
                 .words

@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::course::{Agenda, Course, Habits};
+use super::groups::Groups;
 use super::ledger::Ledger;
 use super::majority::Majority;
 use super::partitions::{self, Partitions};
@@ -39,6 +40,7 @@ pub(super) struct Sessions {
 /// The tasks beside the changes of the nodes, and the limits of the end.
 pub(super) struct Terms<'a> {
     pub(super) ledger: Option<Arc<Ledger>>,
+    pub(super) groups: Option<Arc<Groups>>,
     pub(super) partitions: Option<Partitions>,
     /// How long after the run the late events of a script may still happen.
     pub(super) grace: Duration,
@@ -88,6 +90,9 @@ impl Sessions {
         if let Some(ledger) = terms.ledger {
             tasks.spawn(ledger.work(Arc::clone(&self.view.owners), self.seed));
         }
+        if let Some(groups) = terms.groups {
+            tasks.spawn(groups.work(Arc::clone(&self.view.owners), self.seed));
+        }
         if let Some(partitions) = terms.partitions {
             tasks.spawn(Arc::clone(self).partition(partitions));
         }
@@ -121,7 +126,7 @@ impl Sessions {
         true
     }
 
-    async fn live(self: Arc<Self>, node: usize, habits: Habits) {
+    async fn live(self: Arc<Self>, mut node: usize, habits: Habits) {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(self.seed ^ (node as u64) << 32);
         let (mean, shape) = (habits.session.as_secs_f64(), habits.shape);
         let scale = mean / libm::tgamma(1.0 + 1.0 / shape);
@@ -131,7 +136,7 @@ impl Sessions {
             let idle = self.idle_nodes();
             if idle.len() >= 2 && idle.contains(&node) {
                 let event = self.journal().next_event();
-                self.end(node, habits.end, habits.absence, event).await;
+                node = self.end(node, habits.end, habits.absence, event).await;
             }
         }
     }
@@ -162,13 +167,23 @@ impl Sessions {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(self.seed ^ (number as u64) << 32);
         sleep(event.at).await;
         let What::End { node, end, absence } = event.what else {
-            return self.join(number).await;
+            let settle = move |sessions: &Self, has_joined| {
+                let fate = if has_joined {
+                    Fate::Happened
+                } else {
+                    ORDER_FAILED
+                };
+                sessions.journal().settle(number, None, fate);
+            };
+            self.join(settle).await;
+            return;
         };
         let mut living = self.idle_nodes();
         let is_last = living.len() == 1 && self.agenda.spares_last_node();
         living.retain(|it| !is_last && node.is_none_or(|meant| meant == *it));
         if let Some(node) = living.choose(&mut rng).copied() {
-            return self.end(node, end, absence, number).await;
+            self.end(node, end, absence, number).await;
+            return;
         }
         let why = match node.map(|it| self.journal().sights[it].stage) {
             None if is_last => "only one node was up",
@@ -180,20 +195,29 @@ impl Sessions {
         self.journal().settle(number, node, Fate::Dropped(why));
     }
 
-    /// Lets a new node join the ring.
-    async fn join(self: &Arc<Self>, event: usize) {
+    /// Lets a new node join the ring, and returns its number. `note` is told after each attempt whether the node has
+    /// started, even if the run ends meanwhile.
+    async fn join(self: &Arc<Self>, note: impl Fn(&Self, bool) + Copy + Send + 'static) -> usize {
         let add = move |sessions: Arc<Self>| async move {
             let added = sessions.fleet.add().await;
-            let fate = if added.is_ok() {
-                Fate::Happened
-            } else {
-                ORDER_FAILED
-            };
-            sessions.journal().settle(event, None, fate);
+            note(&sessions, added.is_ok());
             Ok(sessions.view.expect(&added?))
         };
         let node = self.insist("add a node", add).await;
         self.await_member(node).await;
+        node
+    }
+
+    /// Starts a new node in place of one that has ended, and returns its number. If the run ends before that, the
+    /// old node comes back, so that the ring keeps its size.
+    async fn replace(self: &Arc<Self>, old: usize) -> usize {
+        let give_up = move |sessions: &Self, has_joined| {
+            if has_joined {
+                sessions.fleet.excuse(sessions.in_fleet(old));
+                sessions.journal().sights[old].order = None;
+            }
+        };
+        self.join(give_up).await
     }
 
     /// The members without an order. Those that others have added during the run get none.
@@ -230,8 +254,14 @@ impl Sessions {
         }
     }
 
-    /// Ends a node, and lets it come back later.
-    async fn end(self: &Arc<Self>, node: usize, end: End, absence: Duration, event: usize) {
+    /// Ends a node, and later lets it or a new one come in its place. Returns the node that has the place then.
+    async fn end(
+        self: &Arc<Self>,
+        node: usize,
+        end: End,
+        absence: Duration,
+        event: usize,
+    ) -> usize {
         let order = Order {
             end,
             event,
@@ -247,10 +277,13 @@ impl Sessions {
             }
         };
         if !self.admit(node, order) {
-            return;
+            return node;
         }
         let given_at = self.insist(&format!("{word} node {node}"), give).await;
         sleep(absence.saturating_sub(given_at.elapsed())).await;
+        if self.agenda.replaces && self.journal().has_happened(event) {
+            return self.replace(node).await;
+        }
         // A command without a visible effect may still have left something to undo.
         self.journal().sights[node].order = Some(Order {
             recalled_at: Some(Instant::now()),
@@ -267,6 +300,7 @@ impl Sessions {
             self.fleet.note_ready(self.in_fleet(node));
         }
         self.journal().sights[node].order = None;
+        node
     }
 
     /// Reserves a node for an order, unless that would take a majority away which has to stay.

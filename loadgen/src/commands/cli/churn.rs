@@ -15,6 +15,7 @@ use super::ring::{self, Host};
 use super::{LoadArgs, RunArgs, TargetProtocol};
 use crate::commands::churn::partitions::{self, Partition, Partitions};
 use crate::commands::churn::{Agenda, Course, Habits, Promise, script};
+use crate::commands::fleet::dev_ring::DevPlan;
 use crate::commands::fleet::{End, Remote};
 
 #[derive(Debug, Args)]
@@ -30,10 +31,11 @@ pub(crate) struct ChurnArgs {
 pub(super) struct NodeArgs {
     /// Start a local ring of this many nodes for the run
     #[arg(long, value_name = "NODES", conflicts_with_all = ["fleet", "identity"])]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=1_000))]
     pub(super) dev: Option<u16>,
     /// Set a configuration key of these nodes, such as `finger_bits=1`
     #[arg(long = "set", value_name = "KEY=VALUE", requires = "dev")]
-    settings: Vec<String>,
+    pub(super) settings: Vec<String>,
     /// Give these nodes the routing of the Chord papers: fingers at powers of 2, two successors,
     /// no cache
     #[arg(long, value_parser = ["paper"], value_name = "NAME", requires = "dev")]
@@ -95,6 +97,14 @@ pub(super) struct NodeArgs {
     /// How nodes end
     #[arg(long, value_enum, default_value_t = End::Kill)]
     end: End,
+    /// Start a new node of --dev instead of bringing back the one that has ended. The nodes get
+    /// `repair_delay=0s`, unless --set says otherwise
+    #[arg(long, conflicts_with_all = ["identity", "partition"])]
+    replace: bool,
+    /// Also look up the same key from ten nodes at the same time, ten times a second, and count the
+    /// answers that agree with their majority
+    #[arg(long)]
+    consistency: bool,
     /// Skip each event that would leave a key without a majority of its hosts. With three copies, only
     /// one node is away at a time
     #[arg(long, conflicts_with = "partition")]
@@ -160,8 +170,8 @@ pub(super) enum Spacing {
 /// The nodes of a run with churn.
 #[derive(Debug)]
 pub(crate) enum Nodes {
-    /// A new local ring of this many nodes, with these arguments of `chordite dev`.
-    Dev(u16, Vec<String>),
+    /// A new local ring.
+    Dev(DevPlan),
     /// Those of the `chordite dev` with its page at this address.
     Fleet(SocketAddr),
     /// Those of a ring on other hosts.
@@ -191,8 +201,18 @@ impl ChurnArgs {
                 let jitter = nodes.jitter.iter().map(|it| format!("--jitter={it}"));
                 let file = || format!("--set=partition_file={}", partitions::file().display());
                 let file = self.partitions().map(|_| file());
-                let all = preset.chain(settings).chain(delay).chain(jitter);
-                Nodes::Dev(count, all.chain(file).collect())
+                // The ring would otherwise wait for each dead node, and meanwhile lose further copies.
+                let repair = nodes.replace.then(|| "--set=repair_delay=0s".to_owned());
+                let all = preset
+                    .chain(repair)
+                    .chain(settings)
+                    .chain(delay)
+                    .chain(jitter);
+                Nodes::Dev(DevPlan {
+                    nodes: count,
+                    flags: all.chain(file).collect(),
+                    seed: self.load.pace.seed,
+                })
             }
             (None, None) => Nodes::Fleet(nodes.fleet),
             (None, Some(Host { host, port })) => Nodes::Elsewhere(Remote {
@@ -220,6 +240,10 @@ impl ChurnArgs {
         self.nodes.keep_majority
     }
 
+    pub(crate) const fn checks_consistency(&self) -> bool {
+        self.nodes.consistency
+    }
+
     /// The promise to judge, and the number of counters for that.
     pub(crate) fn judge(&self) -> Option<(Promise, u16)> {
         Some((self.nodes.judge?, self.nodes.judge_keys))
@@ -245,7 +269,7 @@ impl ChurnArgs {
         })
     }
 
-    pub(crate) fn course(&self) -> Result<Course, SetupError> {
+    fn course(&self) -> Result<Course, SetupError> {
         let NodeArgs { shape, session, .. } = self.nodes;
         if self.nodes.dev < Some(2) && self.partitions().is_some() {
             return Err(SetupError("--partition needs two nodes or more".to_owned()));
@@ -281,22 +305,24 @@ impl ChurnArgs {
         }))
     }
 
-    pub(crate) fn causes_churn(&self) -> bool {
+    fn causes_churn(&self) -> bool {
         let nodes = &self.nodes;
         nodes.spacing != Spacing::Never || nodes.script.is_some() || !nodes.partition.is_empty()
     }
 
     /// The course for a ring of so many nodes.
     pub(crate) fn agenda(&self, nodes: usize) -> Result<Agenda, SetupError> {
-        Ok(
-            match (self.course()?, self.nodes.spacing, self.load.length()) {
-                (Course::Habits(habits), Spacing::Even, Some(length)) => {
-                    Agenda::even(habits, nodes, length)?
-                }
-                (Course::Habits(_), Spacing::Never, _) => Agenda::empty(self.causes_churn()),
-                (course, ..) => Agenda::from(course),
-            },
-        )
+        let agenda = match (self.course()?, self.nodes.spacing, self.load.length()) {
+            (Course::Habits(habits), Spacing::Even, Some(length)) => {
+                Some(Agenda::even(habits, nodes, length)?)
+            }
+            (Course::Habits(_), Spacing::Never, _) => None,
+            (course, ..) => Some(Agenda::from(course)),
+        };
+        Ok(match agenda.filter(Agenda::has_events) {
+            Some(agenda) => agenda.replacing(self.nodes.replace),
+            None => Agenda::empty(self.partitions().is_some()),
+        })
     }
 
     /// The same load for `loadgen run`, if it needs neither the admin pages nor the password of a deployed ring.
@@ -304,7 +330,7 @@ impl ChurnArgs {
         let nodes = &self.nodes;
         let has_usual_ports =
             nodes.ring.as_ref().is_some_and(|it| it.port.is_none()) && nodes.admin_port.is_none();
-        if self.causes_churn() || !has_usual_ports || nodes.judge.is_some() {
+        if self.causes_churn() || !has_usual_ports || nodes.judge.is_some() || nodes.consistency {
             return Err(Box::new(self));
         }
         self.load.data.preload = true;
@@ -376,7 +402,9 @@ mod tests {
     #[test]
     fn the_ring_is_a_new_one_or_runs_already() {
         let new = parse("--dev 3").unwrap();
-        assert!(matches!(new.nodes(), Nodes::Dev(3, _)) && new.identity().is_none());
+        assert!(
+            matches!(new.nodes(), Nodes::Dev(DevPlan { nodes: 3, .. })) && new.identity().is_none()
+        );
         let running = parse("--fleet 127.0.0.1:1 --identity ring/client").unwrap();
         assert!(matches!(running.nodes(), Nodes::Fleet(page) if page.port() == 1));
         let plan = running

@@ -71,6 +71,11 @@ impl Server {
         answer.ok().map(|(status, _)| status == StatusCode::OK)
     }
 
+    pub(crate) async fn metrics(&self) -> io::Result<String> {
+        let (_, page) = self.ask(Method::GET, "/metrics").await?;
+        Ok(String::from_utf8_lossy(&page).into_owned())
+    }
+
     pub(crate) async fn json<T: DeserializeOwned>(&self, path: &str) -> io::Result<T> {
         let (status, body) = self.ask(Method::GET, path).await?;
         if !status.is_success() {

@@ -5,7 +5,7 @@ use std::io;
 use std::time::{Duration, SystemTime};
 
 use driver::run::survey::Census;
-use http_client::{Method, metrics};
+use http_client::metrics;
 use proto::peer::NodeName;
 use reporting::{Delays, KademliaSettings, RingSettings};
 use serde::Deserialize;
@@ -89,14 +89,31 @@ pub(crate) struct Losses {
 
 /// Also returns by how much the node's own timers have recently been late.
 pub(crate) async fn losses(admin: &Server) -> Option<(Losses, Duration)> {
-    let (_, page) = admin.ask(Method::GET, "/metrics").await.ok()?;
-    let page = String::from_utf8_lossy(&page);
+    let page = admin.metrics().await.ok()?;
     let losses = Losses {
         peers_given_up: metrics::sum(&page, "chordite_peers_given_up_total")?,
         start_time_s: metrics::sum(&page, "chordite_start_time_seconds")?,
     };
     let lateness_s = metrics::values(&page, "chordite_lateness_seconds").reduce(f64::max)?;
     Some((losses, Duration::try_from_secs_f64(lateness_s).ok()?))
+}
+
+/// The work of a node's process since its start.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Usage {
+    pub(crate) start_time_s: f64,
+    /// On its links, to peers and to native clients.
+    pub(crate) sent_bytes: f64,
+    pub(crate) cpu_s: f64,
+}
+
+pub(crate) async fn usage(admin: &Server) -> Option<Usage> {
+    let page = admin.metrics().await.ok()?;
+    Some(Usage {
+        start_time_s: metrics::sum(&page, "chordite_start_time_seconds")?,
+        sent_bytes: metrics::sum(&page, "chordite_links_sent_bytes_total")?,
+        cpu_s: metrics::sum(&page, "chordite_cpu_seconds_total")?,
+    })
 }
 
 pub(crate) async fn reach_timeout(admin: &Server) -> Option<Duration> {
@@ -149,8 +166,7 @@ pub(crate) async fn denies_eviction(fleet: &Fleet) -> io::Result<bool> {
         .flat_map(|it| &it.host)
         .all(|it| it.store_bytes < it.memory_max / 2);
     for node in fleet.sound_nodes() {
-        let (_, page) = node.admin.ask(Method::GET, "/metrics").await?;
-        let page = String::from_utf8_lossy(&page);
+        let page = node.admin.metrics().await?;
         denies &= metrics::sum(&page, "chordite_store_evicted_total") == Some(0.0);
     }
     Ok(denies)
@@ -169,4 +185,4 @@ pub(crate) async fn doubt(fleet: &Fleet) -> Doubt {
 }
 
 /// The default of the setting `replication`.
-const REPLICATION: usize = 3;
+pub(super) const REPLICATION: usize = 3;

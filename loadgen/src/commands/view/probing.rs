@@ -45,7 +45,8 @@ impl View {
                 // The port of a node that others have added may be closed to us.
                 let is_listed = fleet.number_of(&name).is_some();
                 hints.has_admin.store(is_listed, Relaxed);
-                self.ask_admin(node, &admin, !fleet.is_dev(), &hints).await;
+                let readiness = self.ask_admin(node, &admin, !fleet.is_dev(), &hints);
+                tokio::join!(readiness, self.meter(node, &admin));
             }
         };
         let reach = self.check_reach(node, probe.twin());

@@ -37,10 +37,9 @@ fn json(file: &Path) -> Value {
 fn each_session_is_a_run_and_a_point_and_ctrl_c_keeps_the_finished_ones() {
     let _permit = Permit::take(3);
     let out = workdir::create("sweep");
-    let sweep = start(
-        "--dev 3 --session 1000h,5s,6s --return 1s --duration 2s --rate 100",
-        &out,
-    );
+    let arguments =
+        "--dev 3 --session none,5s,6s --return 1s --duration 2s --rate 100 --consistency";
+    let sweep = start(arguments, &out);
     deadline::until("the third point begins", secs(200), || {
         sweep.stderr().contains("point 3 of 3").then_some(())
     });
@@ -52,7 +51,7 @@ fn each_session_is_a_run_and_a_point_and_ctrl_c_keeps_the_finished_ones() {
         "{said}"
     );
     assert!(
-        screen[1].contains("1000h") && screen[2].contains("5s"),
+        screen[1].contains("none") && screen[2].contains("5s"),
         "{said}"
     );
     let verdict = screen.last().expect("a verdict");
@@ -80,14 +79,13 @@ fn each_session_is_a_run_and_a_point_and_ctrl_c_keeps_the_finished_ones() {
         );
         assert_eq!(run["churn"]["kept"]["read"], 50, "{run}");
         assert_eq!(point["at"], run["seen"]["ends_per_minute"]);
-        // A busy machine may add pauses of its own.
-        let page = fs::read_to_string(folder.join("report.html")).expect("a page");
-        assert_eq!(
-            page.contains("but there was no churn"),
-            events.is_empty(),
-            "{run}"
+        assert_eq!(point["reads"].as_array().map(Vec::len), Some(4), "{point}");
+        assert!(
+            point["consistency"]["consistent"].as_u64() > Some(0),
+            "{point}"
         );
     }
+    assert!(!said.contains("there was no churn"), "{said}");
     let page = fs::read_to_string(out.join("report.html")).expect("a page");
     for part in [
         "ends a minute, as seen",
@@ -96,6 +94,15 @@ fn each_session_is_a_run_and_a_point_and_ctrl_c_keeps_the_finished_ones() {
     ] {
         assert!(page.contains(part), "{part} is missing in {page}");
     }
+
+    let second = start("--dev 3 --rate 5,6", &out).wait(secs(60));
+    assert_eq!(second.code, Some(2), "{}", second.stderr);
+    assert!(
+        second.stderr.contains("--out has earlier results"),
+        "{}",
+        second.stderr
+    );
+    assert_eq!(json(&out.join("curve.json")), curve);
 }
 
 #[test]
@@ -103,7 +110,20 @@ fn a_sweep_with_a_mistake_says_so_before_it_starts_a_ring() {
     for (arguments, why) in [
         ("--dev 3 --rate 5", "a list for exactly one of"),
         ("--dev 3,4 --rate 5,6", "a list for exactly one of"),
-        ("--dev 3 --session 5s,5s", "--session has 5s twice"),
+        ("--dev 3 --session 5s,5s", "the folder session-5s"),
+        ("--dev 2,0", "0 is not in 1..=1000"),
+        ("--dev 3,2 --keep-majority", "with --dev 2: --keep-majority"),
+        ("--dev 9,2 --threads 9", "with --dev 2: --threads 9"),
+        ("--dev 3 --session 5s,1us --return 0s", "at most 100000"),
+        (
+            "--dev 1 --vary successors=4,0",
+            "with --vary successors=0: ",
+        ),
+        ("--dev 3 --vary successors", "two values or more"),
+        ("--dev 3 --vary delay=1ms,2ms --delay 3ms", "would override"),
+        ("--dev 3 --vary requirepass=a,b", "would publish"),
+        ("--identity x --vary successors=4,5", "cannot be used with"),
+        ("--identity x --rate 5,6 --replace", "cannot be used with"),
         ("--dev 3 --session 5s,soon", "`soon` is not a duration"),
         ("--dev 3 --session 5s,0s", "must be above zero"),
         ("--dev 3 --session 5s,6s -n 100", "need --duration"),
@@ -134,6 +154,7 @@ fn a_sweep_leaves_a_node_up_and_gives_each_point_the_same_ring() {
     ))
     .stdout;
     assert!(said.contains("because only one node was up"), "{said}");
+    let out = workdir::create("sweep-join");
     let script = out.join("join.toml");
     fs::write(&script, "[[event]]\nat = 0.5\nwhat = 'join'").expect("the folder is ours");
     let arguments = format!(
@@ -146,6 +167,60 @@ fn a_sweep_leaves_a_node_up_and_gives_each_point_the_same_ring() {
         json(&out.join("curve.json"))["points"][1]["nodes_at_start"],
         2
     );
+}
+
+#[test]
+#[ignore = "long: four rings, each with a repair"]
+fn a_sweep_over_a_setting_replaces_nodes_of_the_ring_of_its_seed_and_shows_their_costs() {
+    let _permit = Permit::whole_machine();
+    let out = workdir::create("sweep-setting");
+    // No other test may have the ring of these seeds.
+    let seed = 1_000 + 2 * std::process::id() % 1_000_000;
+    let said = passed(start(
+        &format!(
+            "--dev 4 --preset paper --vary stabilize_interval=50ms,1s --rounds 2 --seed {seed} --session 16s \
+             --replace --return 0s --consistency --duration 4s --rate 50"
+        ),
+        &out,
+    ))
+    .stdout;
+    let curve = json(&out.join("curve.json"));
+    let mut rings = Vec::new();
+    for point in curve["points"].as_array().expect("points") {
+        let run = json(
+            &out.join(point["folder"].as_str().expect("text"))
+                .join("summary.json"),
+        );
+        let events = run["churn"]["events"].as_array().expect("events");
+        let node = |what: &str| {
+            events
+                .iter()
+                .find(|it| it["what"] == what)
+                .map(|it| it["node"].clone())
+        };
+        let (dead, new) = (node("kill").expect(&said), node("join").expect(&said));
+        let first = run["targets"].as_array().expect("names").clone();
+        assert!(first.contains(&dead) && !first.contains(&new), "{run}");
+        assert_eq!(
+            (node("start"), &run["churn"]["kept"]["read"]),
+            (None, &50.into()),
+            "{run}"
+        );
+        for cost in ["node_sent_bytes_per_s", "node_cpu_ms_per_s"] {
+            assert!(point[cost].as_f64() > Some(0.0), "{point}");
+        }
+        rings.push((first, dead, new));
+    }
+    assert!(
+        rings[0] == rings[1] && rings[2] == rings[3] && rings[0] != rings[2],
+        "{rings:?}"
+    );
+    let plot = fs::read_to_string(out.join("cost-p99.svg")).expect("a plot");
+    assert!(
+        plot.contains("<title>50ms: ") && plot.contains("class=\"error\""),
+        "{plot}"
+    );
+    look_at(&out, 8);
 }
 
 #[test]
