@@ -411,6 +411,9 @@ fn a_merge_ranks_the_refusals_of_one_run_above_the_answers_of_all() {
     let (sum, _) = merge(&out, &runs, Vec::new()).unwrap();
     let found = outcomes(&sum, &out);
     assert_eq!((found.due, found.failed), (40, 1));
+    let slowest = reporting::slowest::read(&out).unwrap();
+    let failed = slowest.iter().filter(|it| it.outcome == "failed").count();
+    assert_eq!((slowest.len(), failed), (40, 1), "{slowest:?}");
     let [_, p90, p99, ..] = sum.summary.figures().times();
     assert!(
         !p90.is_lower_bound && p99.is_lower_bound && p99.us >= 50_000.0,
