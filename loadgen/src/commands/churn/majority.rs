@@ -15,6 +15,8 @@ pub(super) struct Majority {
     /// The most nodes that may be away while each key keeps a majority.
     pub(super) away_max: usize,
     pub(super) care: Care,
+    /// Whether nodes stay away by plan, until the ring has retired them.
+    pub(super) replaces: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -32,6 +34,7 @@ impl Majority {
         Self {
             away_max: copies.saturating_sub(1) / 2,
             care,
+            replaces: false,
         }
     }
 
@@ -44,7 +47,8 @@ impl Majority {
             .filter(|it| it.0 != node && it.1.is_in_ring())
         {
             // A command that has shown no effect may still have one.
-            if sight.is_joining || sight.order.is_some() && !sight.is_overdue(now) {
+            let is_replaced = self.replaces && sight.has_gone_alone();
+            if is_replaced || sight.is_joining || sight.order.is_some() && !sight.is_overdue(now) {
                 ordered += 1;
             } else if sight.stage != Stage::Member || sight.sign != Sign::Serves {
                 others += 1;
@@ -138,6 +142,20 @@ mod tests {
             Majority::new(3, Care::Keep).objection(&sights, 0, Instant::now()),
             None
         );
+    }
+
+    #[test]
+    fn a_replaced_node_is_away_by_plan_until_it_is_retired() {
+        let majority = Majority {
+            replaces: true,
+            ..Majority::new(3, Care::Keep)
+        };
+        let objection = |stage| {
+            let sights = [Stage::Member, stage].map(|it| Sight::new(it, Instant::now()));
+            majority.objection(&sights, 0, Instant::now())
+        };
+        let stages = [Stage::Ended(End::Kill), Stage::Retired];
+        assert_eq!(stages.map(objection), [Some(Fate::Spared), None]);
     }
 
     #[test]

@@ -55,6 +55,10 @@ impl Sessions {
         view: Arc<View>,
         majority: Majority,
     ) -> Self {
+        let majority = Majority {
+            replaces: agenda.replaces,
+            ..majority
+        };
         Self {
             agenda,
             seed,
