@@ -177,7 +177,7 @@ impl SweepArgs {
             }
             Variable::Nodes => run.nodes.dev = self.value(variable, place),
             Variable::Setting { key, values } => {
-                run.nodes.settings.push(format!("{key}={}", values[place]))
+                run.nodes.settings.push(format!("{key}={}", values[place]));
             }
         }
         let has_session = self.0.value_source("session") == Some(ValueSource::CommandLine);
