@@ -610,7 +610,10 @@ impl Repair {
             Way::Merge
         };
         // After a fault, thousands of slots wait for credit with a session each. A vector would make room for four.
-        self.sessions.reserve_exact(1);
+        // A claim begins several at once, and does not wait.
+        if !self.is_claim {
+            self.sessions.reserve_exact(1);
+        }
         self.sessions.insert(
             place,
             SyncSession::new(host, self.begun.0 | 1, covers, pushes, way),

@@ -8,6 +8,7 @@
 //! - `step` and `step_each` step their slots at once.
 //! - `tell_each` passes the input at once, but leaves the steps of slots at rest to the scheduler's *backlog*.
 //! - `advance_all` voids all routes and fills the backlog. Only the slots with requests in progress step at once.
+//! - `advance_moved` and `advance_with` do the same, but leave out the *steady* slots that the news does not concern.
 //!
 //! A host is *lost* when it has no path or has missed a deadline. The slots go on without it until it is *back*.
 
@@ -205,6 +206,7 @@ impl Replica {
         }
         // A host that has only lost its ring serves again when it has joined one. A retired host does not.
         let is_back = is_member && host.departure.is_leaving && !host.departure.is_retired;
+        let before = (view.own != host.placement.view().own).then(|| host.placement.clone());
         if !host
             .placement
             .set_view(view, now.mono + host.config.repair_delay)
@@ -244,9 +246,12 @@ impl Replica {
         // Usually the step that serves the last slot clears this, but a view may leave no slot to serve.
         self.host.is_new &= !is_member || !self.serves_all_slots();
         // The check asks the hosts that slots rely on whether they are still there, and does only a first portion here.
-        // `claim_all` ends with `resume`, which sets the timer for the rest. In the other order, the rest would hang.
+        // Both ways below end with `resume`, which sets the timer for the rest. In the other order, the rest would hang.
         self.check_partners(copies, now);
-        self.claim_all(copies, now);
+        match before.filter(|it| it.has_others() && self.places().has_others() && !is_back) {
+            Some(before) => self.advance_moved(&before, copies, now),
+            None => self.claim_all(copies, now),
+        }
     }
 
     /// Notes the zone of a host.
@@ -313,7 +318,7 @@ impl Replica {
             state.handle_request((from, to), request, cx);
         });
         if is_back {
-            self.advance_all(copies, now);
+            self.advance_with(from, copies, now);
         }
     }
 
@@ -394,7 +399,7 @@ impl Replica {
             }),
         }
         if is_back {
-            self.advance_all(copies, now);
+            self.advance_with(from, copies, now);
         }
     }
 
@@ -411,7 +416,7 @@ impl Replica {
     /// A host has a path again.
     pub fn handle_up(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
         if self.host.reach.hear(host) {
-            self.advance_all(copies, now);
+            self.advance_with(host, copies, now);
         }
     }
 

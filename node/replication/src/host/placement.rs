@@ -279,6 +279,25 @@ impl Placement {
             .is_some_and(|hosts| !hosts.contains(host))
     }
 
+    /// Tells for slots in ascending order whether they had other replicas in the placement `before`, or other
+    /// substitutes among them. `last` keeps an answer until the end of its stretches.
+    pub(crate) fn has_moved(
+        &self,
+        before: &Self,
+        slot: Slot,
+        last: &mut Option<(u64, bool)>,
+    ) -> bool {
+        last.take_if(|(end, _)| *end < slot.position().high());
+        let compare = || {
+            let replicas = self.replicas(slot);
+            let differs = |it| self.is_substitute(slot, it) != before.is_substitute(slot, it);
+            let has_moved = replicas != before.replicas(slot) || replicas.iter().any(differs);
+            let end = self.stretch(slot).end.min(before.stretch(slot).end);
+            (end, has_moved)
+        };
+        last.get_or_insert_with(compare).1
+    }
+
     /// The number of hosts that a slot's group probably has, this one included.
     pub(crate) fn group_len(&self, slot: Slot) -> usize {
         self.regulars(slot)

@@ -97,7 +97,7 @@ impl Replica {
         self.receipts
             .flush(copies.committed(), &mut self.host.outbox.outputs);
         if is_back {
-            self.advance_all(copies, now);
+            self.advance_with(from, copies, now);
         }
     }
 

@@ -9,16 +9,16 @@
 //! (`node/replication/src/host/scheduler.rs`). An *exchange* is a slot's wait for answers of other hosts. It uses their
 //! *credit*, and its records use *room* in their windows.
 
-use std::collections::BTreeSet;
-
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
 
 use super::Replica;
 use crate::copies::Copies;
+use crate::host::Host;
 use crate::host::context::Context;
 use crate::host::pace::Exchange;
+use crate::host::placement::Placement;
 use crate::host::reach::{RECHECK_PAUSE, TIMER_PAUSE};
 use crate::host::scheduler::Priority;
 use crate::slot::SlotState;
@@ -29,7 +29,8 @@ use crate::slot::SlotState;
 pub(super) struct PartnerCheck {
     /// The slots that are left to look at, the next one last.
     slots: Vec<Slot>,
-    asked: BTreeSet<NodeName>,
+    /// Each slot looks here, and equality of names is much cheaper than their order.
+    asked: Vec<NodeName>,
 }
 
 impl Replica {
@@ -67,16 +68,51 @@ impl Replica {
         self.resume(copies, now);
     }
 
-    /// Lets all slots take a step that may have something to do after news of a host or of the ring. Those with
-    /// requests in progress take it now, which also cancels their entries in the backlog. So the backlog is filled
-    /// first.
+    /// Lets all slots take a step that may have something to do after news of a host or of the ring.
     pub(super) fn advance_all(&mut self, copies: &mut dyn Copies, now: Now) {
+        self.advance_concerned(copies, now, |_, _, _| true);
+    }
+
+    /// The same after a new view, which has replaced the placement `before`.
+    pub(super) fn advance_moved(&mut self, before: &Placement, copies: &mut dyn Copies, now: Now) {
+        let mut last = None;
+        self.advance_concerned(copies, now, |slot, _, host| {
+            host.placement.has_moved(before, slot, &mut last)
+        });
+    }
+
+    /// The same after a lost host has come back.
+    pub(super) fn advance_with(&mut self, back: &NodeName, copies: &mut dyn Copies, now: Now) {
+        self.advance_concerned(copies, now, |slot, state, host| {
+            host.placement.replicas(slot).contains(back) || state.depends_on(back)
+        });
+    }
+
+    /// Puts the slots into the backlog whose steps may change anything. A steady slot waits for nothing, so it needs
+    /// a step only if the news `concerns` its replicas. A slot in which this host has no part needs none.
+    ///
+    /// The slots with requests in progress take their steps now, which also cancels their entries in the backlog. So
+    /// the backlog is filled first.
+    fn advance_concerned(
+        &mut self,
+        copies: &mut dyn Copies,
+        now: Now,
+        mut concerns: impl FnMut(Slot, &SlotState, &Host) -> bool,
+    ) {
         self.host.void_routes();
+        // A host that gives up its slots looks for their deputies among all hosts.
+        let (slots, may_skip) = (&self.slots, !self.host.gives_up_slots());
         if self.has_view() {
-            for slot in self.slots.of_interest.iter() {
-                self.host
-                    .scheduler
-                    .push(slot, self.slots.unserved.contains(slot));
+            for (slot, state) in slots.iter_in(&slots.of_interest) {
+                let is_steady = slots.steady.contains(slot) && slots.named.contains(slot);
+                let is_needed = match is_steady && may_skip {
+                    true => concerns(slot, state, &self.host),
+                    false => self.has_part(slot, copies),
+                };
+                if is_needed {
+                    let is_unserved = slots.unserved.contains(slot);
+                    self.host.scheduler.push(slot, is_unserved);
+                }
             }
         }
         self.step_each(
@@ -192,7 +228,14 @@ impl Replica {
         }
     }
 
-    /// Before the first view no slot has background work, and that view puts all into the backlog.
+    /// Whether this host does anything in a slot, or has records or a membership that its owner may need.
+    pub(super) fn has_part(&self, slot: Slot, copies: &dyn Copies) -> bool {
+        self.slots.active.contains(slot)
+            || copies.hard_state(slot).membership.is_some()
+            || copies.has_records(slot)
+    }
+
+    /// Before the first view no slot has background work, and that view fills the backlog.
     fn has_view(&self) -> bool {
         !self.places().view().own.is_empty()
     }
@@ -295,7 +338,7 @@ impl Replica {
                         false => state.follower.check(cx),
                     },
                 );
-                self.partner_check.asked.insert(host);
+                self.partner_check.asked.push(host);
             }
         }
         if self.partner_check.slots.is_empty() {

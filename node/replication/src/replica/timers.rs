@@ -183,7 +183,8 @@ impl Replica {
         let portion =
             (self.host.config.repair_delay / REPAIR_SHARE).min(REPAIR_TIME_MAX) / REPAIR_PORTIONS;
         self.host.void_routes();
-        let slots = self.slots.of_interest.iter().collect();
+        let slots = self.slots.of_interest.iter();
+        let slots = slots.filter(|it| self.has_part(*it, copies)).collect();
         self.tell_each(slots, copies, now, |state, cx| {
             // A slot for whose repair clients may wait gets no turn, and so is repaired without the delay.
             if !state.is_urgent(cx.stream)

@@ -210,9 +210,9 @@ impl Replica {
         self.release_writes(copies.committed());
         // A hand-over may have waited for the writes that were just released.
         self.after_answers(copies, now);
-        // The host counted as out of reach until now, so any slot may have work with it.
+        // The host counted as out of reach until now, so its slots may have work with it.
         if is_back {
-            self.advance_all(copies, now);
+            self.advance_with(from, copies, now);
         }
     }
 

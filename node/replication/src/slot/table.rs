@@ -68,8 +68,9 @@ pub(crate) struct Slots {
     /// The slots that have a learner or a group of several hosts, so that their writes go to other hosts even if the
     /// ring names no replicas.
     pub(crate) shared: Tally,
-    /// The slots that were served, named and in sync after their last steps. A report need not read
-    /// their states.
+    /// The slots that were served, named and at rest after their last steps.
+    pub(crate) steady: Tally,
+    /// Those of them that were in sync. A report need not read their states.
     pub(crate) in_sync: Tally,
     /// The slots that the ring names this host for. This set and the next four spare a pass over all slots from reading
     /// their machines, and `Slots::classify` updates them.
@@ -138,6 +139,7 @@ impl Slots {
             doubtful: none(),
             unserved: none(),
             shared: none(),
+            steady: none(),
             in_sync: none(),
             active: none().slots,
             writing: none(),
@@ -214,10 +216,9 @@ impl Slots {
         self.doubtful.set(slot, leadership.doubtful().is_some());
         self.unserved
             .set(slot, leadership.is_named && !is_serving && !is_in_doubt);
-        let is_in_sync = is_serving
-            && leadership.is_named
-            && state.is_at_rest(stream)
-            && state.is_in_sync(&host.placement.replicas(slot), committed);
+        let is_steady = is_serving && leadership.is_named && state.is_at_rest(stream);
+        let is_in_sync = is_steady && state.is_in_sync(&host.placement.replicas(slot), committed);
+        self.steady.set(slot, is_steady);
         self.in_sync.set(slot, is_in_sync);
         self.shared.set(slot, !state.is_private());
         self.active.set(slot, !state.is_idle());
