@@ -10,6 +10,7 @@ mod arcs;
 mod asks;
 mod bounds;
 mod cache;
+mod cachers;
 mod choices;
 mod departure;
 pub(crate) mod dice;

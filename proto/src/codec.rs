@@ -32,6 +32,7 @@ mod peers;
 pub mod request_batch;
 mod ring;
 pub mod round;
+mod run;
 mod scan;
 mod slots;
 mod status;
@@ -43,7 +44,7 @@ pub use encode::{encode, encode_answer, encode_flagged, frame};
 pub use error::DecodeError;
 pub use kind::allowed;
 pub use peers::TUNNEL_BYTES_MAX;
-pub use slots::{join_slots, split_slots};
+pub use slots::split_slots;
 pub use stream::{AppendFrame, Appended, split_append};
 
 use crate::frame::{Frame, FrameError};

@@ -36,11 +36,13 @@ pub const FOUNDING_ID: u64 = 1 << 31;
 pub const NO_FORMAT_1: u64 = 1 << 40;
 /// The node takes request batches with a vote, and probes that ask for its generation.
 pub const VOTES: u64 = 1 << 41;
+/// The node takes runs: one request about the copies of many slots.
+pub const RUNS: u64 = 1 << 42;
 
 /// The bits of a node with so many shards, apart from those of its settings.
 #[must_use]
 pub const fn of_node(shards: u8) -> u64 {
-    REQUIRED | FOUNDING_ID | VOTES | (shards as u64) << SHARDS_SHIFT
+    REQUIRED | FOUNDING_ID | VOTES | RUNS | (shards as u64) << SHARDS_SHIFT
 }
 
 /// The number of shards of a node with these features.

@@ -7,7 +7,7 @@
 //!       3     1  kind             of the message, see `codec::kind`
 //!       4     4  body length      above FRAME_BODY_BYTES_MAX only within `link::chunks`
 //!       8     8  request id       chosen by the requester, repeated in the answer
-//!      16     2  flags            see `RELAYED`; unknown ones are ignored
+//!      16     2  flags            see `RELAYED` and `codec::ring`; unknown ones are ignored
 //!      18     2  zero
 //!      20     …  body             rkyv, see `wire`
 //! ```

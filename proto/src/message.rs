@@ -14,6 +14,7 @@ pub mod level;
 pub mod peers;
 pub mod report;
 pub mod round;
+pub mod run;
 pub mod scan;
 pub mod stream;
 mod summary;
@@ -187,6 +188,10 @@ pub enum Message<'a> {
     Copies(Box<copies::Request>),
     /// Answer to `Copies`.
     CopiesResponse(copies::Response),
+    /// Node to node: `Copies` for many slots.
+    Run(Box<run::Run<Box<copies::Request>>>),
+    /// `CopiesResponse` for many slots.
+    RunAnswers(Box<run::Run<copies::Response>>),
     /// Owner to replica: the slots that still have the owner's terms. Answered by `RoundAnswer`.
     RoundProbe(round::RoundProbe),
     /// Answer to `RoundProbe`.
@@ -299,7 +304,7 @@ pub struct FindSuccessor {
     pub path: Option<Vec<Peer>>,
 }
 
-/// The owner's answer to the origin of a recursive lookup.
+/// The owner's answer to the origin of a recursive lookup. Without a lookup, it tells that the arc has shrunk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Found {
     /// The origin's number for the lookup.
@@ -334,6 +339,10 @@ pub struct LookupFailed {
     pub lookup: RequestId,
     /// The reason for the failure.
     pub reason: LookupFailure,
+    /// The nodes that this attempt has contacted.
+    pub hops: u8,
+    /// The nodes that it has found dead.
+    pub timeouts: u8,
 }
 
 /// Why a lookup ended without an owner.

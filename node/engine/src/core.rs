@@ -24,6 +24,7 @@ mod probation;
 #[cfg(test)]
 mod query_tests;
 pub mod room;
+mod runs;
 mod seconding;
 #[cfg(test)]
 mod tests;
@@ -487,7 +488,12 @@ impl Core {
         if !self.probations.is_empty() {
             self.follow_probations();
         }
-        if let Some(ring) = &mut self.ring {
+        // A mutable access would make this turn ask all virtual nodes for their outputs and timeouts.
+        let is_due = |it: &Lazy<Ring>| {
+            it.timeout(Ring::poll_timeout)
+                .is_some_and(|at| at <= now.mono)
+        };
+        if let Some(ring) = self.ring.as_mut().filter(|it| is_due(it)) {
             ring.handle_timeout(now);
         }
         if let Some(roster) = &mut self.roster {

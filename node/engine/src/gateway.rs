@@ -273,6 +273,9 @@ impl Gateway {
             }
             Ok(mut found) if is_lookup => {
                 found.route.cached = operation.route.cached && found.route.rpcs <= 1;
+                found
+                    .route
+                    .count(operation.route.rpcs, operation.route.timeouts);
                 let elapsed_us = elapsed_us(operation.terms.since, cx.now);
                 let answer = LookupAnswer {
                     owner: found.owner,
@@ -284,18 +287,20 @@ impl Gateway {
                 self.end(index, Answer::Owner(Box::new(answer)), cx);
             }
             Ok(found) => {
-                let before = operation.route.timeouts;
-                operation.route = Route {
-                    timeouts: before.saturating_add(found.route.timeouts),
-                    ..found.route
-                };
+                operation
+                    .route
+                    .count(found.route.rpcs, found.route.timeouts);
+                operation.route.cached = found.route.cached;
                 if found.owner.name() == &self.name {
                     self.plan(Step::Serve, index);
                 } else {
-                    self.ask_owner(index, found.owner.name().clone(), cx);
+                    // The lookup has counted the hop to the owner.
+                    self.ask_owner(index, found.owner.name().clone(), 0, cx);
                 }
             }
-            Err(_) if operation.route.cached => {
+            Err(failure) if operation.route.cached => {
+                let is_silent = matches!(failure, LookupFailure::NoRoute | LookupFailure::Deadline);
+                operation.route.count(!is_silent, is_silent);
                 operation.route.cached = false;
                 self.pause(index, cx);
             }
@@ -629,8 +634,7 @@ impl Gateway {
         let (mode, via) = match (&operation.task, presumed.map(Peer::name).cloned()) {
             (Task::Request(_), Some(name)) => {
                 operation.route.cached = true;
-                operation.route.rpcs = 1;
-                return self.ask_owner(index, name, cx);
+                return self.ask_owner(index, name, 1, cx);
             }
             // The arc may have another owner by now, which the cached one knows.
             (Task::Lookup(LookupMode::Cached), Some(name)) => {
@@ -648,7 +652,8 @@ impl Gateway {
             .lookup(ticket, target, mode, via, deadline, cx.now);
     }
 
-    fn ask_owner(&mut self, index: u16, name: NodeName, cx: &mut Context<'_>) {
+    /// Sends a request to its owner, unless it has to wait. If it leaves, it counts as so many `rpcs`.
+    fn ask_owner(&mut self, index: u16, name: NodeName, rpcs: u8, cx: &mut Context<'_>) {
         if self.avoided.contains(&name) {
             // A write that is not sent cannot end as unknown.
             return self.back_off(index, cx.now);
@@ -663,6 +668,7 @@ impl Gateway {
         }
         let place = self.slot_map.place(&name);
         let operation = self.attempt(index, name, cx.router, cx.now);
+        operation.route.count(rpcs, 0_u8);
         let ordering_key = operation.ordering_key;
         let tag = operation
             .passed_tag()
@@ -761,8 +767,7 @@ impl Gateway {
 /// Adds the route to a peer to that in its answer, because the peer may have passed the request on.
 fn add_route(answer: &mut Answer<&[u8]>, to_peer: Route) {
     if let Some(route) = answer.route_mut() {
-        route.rpcs = route.rpcs.saturating_add(to_peer.rpcs);
-        route.timeouts = route.timeouts.saturating_add(to_peer.timeouts);
+        route.count(to_peer.rpcs, to_peer.timeouts);
         route.cached = to_peer.cached;
     }
 }

@@ -18,8 +18,7 @@ pub(crate) const TAG_SCAN: u8 = 7;
 /// A question about clocks or about slots in doubt.
 pub(crate) const TAG_HEALTH: u8 = 8;
 pub(crate) const TAG_ROSTER: u8 = 9;
-/// Replication. The instance is the slot, and the sequence number is the exchange. The answers may
-/// come in sets of slots.
+/// Replication. The instance is the slot, and the sequence number is the exchange.
 pub(crate) const TAG_COPIES: u8 = 10;
 /// The failure detector. The sequence number is that of a tunnel, or the time of a ping.
 pub(crate) const TAG_PEERS: u8 = 11;
@@ -30,6 +29,8 @@ pub(crate) const TAG_CARRIED: u8 = 12;
 pub(crate) const TAG_MEMBER: u8 = 13;
 /// An operation of the gateway that travels in a request batch.
 pub(crate) const TAG_BATCHED: u8 = 14;
+/// Like [`TAG_COPIES`], and the answer may come in a run. A node of 0.4.0 does not use this tag, so it gets no runs.
+pub(crate) const TAG_RUNS: u8 = 15;
 /// Requests that were forwarded once, twice and so on.
 pub(crate) const PASSED_TAGS: RangeInclusive<u8> = 16..=19;
 /// A bit in the tags of the gateway. A host does not pass such a write on, but refuses it

@@ -44,8 +44,6 @@ pub(crate) struct Outbox {
     others: VecDeque<Effect>,
     /// The shell polls these apart from the effects.
     pub(crate) room_events: VecDeque<RoomEvent>,
-    /// The number of messages about single slots since the outbox was last empty.
-    slot_messages: usize,
 }
 
 /// The shard that holds a link, and the number of the link there.
@@ -188,15 +186,6 @@ impl Outbox {
         self.first.len() + frames + self.addressees.len() + self.others.len() == 0
     }
 
-    pub(crate) const fn note_slot(&mut self) {
-        self.slot_messages += 1;
-    }
-
-    /// Whether the outputs may have messages about slots that can share a frame.
-    pub(crate) const fn has_slots(&self) -> bool {
-        self.slot_messages > 1
-    }
-
     /// Takes out the next effect, apart from those in `first`.
     pub(crate) fn pop(&mut self) -> Option<Effect> {
         if let Some((to, frames)) = self.sends.pop_front() {
@@ -213,7 +202,6 @@ impl Outbox {
             }
             self.mail(shard, Mail::Reply { link, frames });
         }
-        self.slot_messages = 0;
         let Some(to) = self.addressees.pop_front() else {
             return self.others.pop_front();
         };

@@ -658,6 +658,11 @@ impl Replica {
         self.unconfirmed.remove(host);
     }
 
+    /// The driver has sent a message about a slot, or about a run of slots.
+    pub const fn count_message(&mut self) {
+        self.host.work.0.messages += 1;
+    }
+
     /// Whether [`Replica::poll_output`] may return anything.
     #[inline]
     pub fn has_output(&self) -> bool {
@@ -676,10 +681,6 @@ impl Replica {
             match output {
                 // A later input of the same turn has cancelled the drop, because the records are needed again.
                 Output::Drop { slot } if !self.slots.get_mut(slot).follower.is_dropping => {}
-                Output::Request { .. } | Output::Response { .. } => {
-                    self.host.work.0.messages += 1;
-                    return Some(output);
-                }
                 _ => return Some(output),
             }
         }

@@ -53,7 +53,7 @@ pub struct DoubtReport {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct WorkCounts {
     pub steps: u64,
-    /// The requests and responses about single slots that the shard has sent.
+    /// The messages about slots that the shard has sent. That about a run of slots counts once.
     pub messages: u64,
     /// How often a slot without a request of a client has begun to wait for other hosts.
     pub exchanges: u64,

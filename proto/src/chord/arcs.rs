@@ -84,6 +84,17 @@ impl ArcCache {
         }
     }
 
+    /// Drops the arc of `owner` if it does not begin after `predecessor`.
+    pub(super) fn forget_unless(&mut self, predecessor: Id, owner: Id) {
+        if self
+            .arcs
+            .get(&owner)
+            .is_some_and(|it| it.after != predecessor)
+        {
+            self.forget(&owner);
+        }
+    }
+
     /// Drops every arc of the members of `node`.
     pub fn forget_node(&mut self, node: &NodeName) {
         self.epoch += 1;

@@ -6,6 +6,9 @@ use std::time::Duration;
 /// Most arcs an arc cache keeps.
 pub const ARCS_MAX: usize = 4096;
 
+/// Most routers that one router tells when an arc shrinks, each counted once for each arc.
+pub(super) const CACHERS_MAX: usize = 65_536;
+
 pub(super) const RTT_PEERS_MAX: usize = 1024;
 
 /// Most nodes a member cache keeps beside the bootstrappers.
@@ -55,7 +58,7 @@ pub(super) const SEARCHES_MAX: usize = 65_536;
 pub(super) const HOPS_MAX: usize = 65_536;
 
 /// First and longest pause of an origin before it tries a failed lookup again.
-pub(super) const RETRY_PAUSE_MIN: Duration = Duration::from_millis(10);
+pub(super) const RETRY_PAUSE_MIN: Duration = Duration::from_millis(5);
 /// See [`RETRY_PAUSE_MIN`].
 pub(super) const RETRY_PAUSE_MAX: Duration = Duration::from_millis(500);
 

@@ -241,6 +241,7 @@ impl Router {
         let Some(Hop { mut way, to, .. }) = self.take_failed_hop(request) else {
             return;
         };
+        way.find.timeouts = way.find.timeouts.saturating_add(timeouts);
         if way.forced {
             return self.give_up(&way.find, reason, now);
         }
@@ -250,7 +251,6 @@ impl Router {
         if way.tried.len() >= TRIED_MAX {
             return self.give_up(&way.find, LookupFailure::NoRoute, now);
         }
-        way.find.timeouts = way.find.timeouts.saturating_add(timeouts);
         way.tried.push(to);
         self.forward(way, now);
     }
@@ -334,16 +334,25 @@ impl Router {
             return self.search_found(found);
         }
         let to = find.origin.name().clone();
+        self.note_cacher(&found.owner, &to, found.lookup);
         let message = Message::Found(found);
         self.push(RouterOutput::Tell { to, message });
     }
 
     fn give_up(&mut self, find: &FindSuccessor, reason: LookupFailure, now: Duration) {
         if self.is_mine(find) {
-            return self.search_failed(find.lookup, reason, now);
+            let spent = (find.hops.into(), find.timeouts.into());
+            return self.search_failed(find.lookup, reason, spent, now);
         }
         let (to, lookup) = (find.origin.name().clone(), find.lookup);
-        let message = Message::LookupFailed(LookupFailed { lookup, reason });
+        let [hops, timeouts] =
+            [find.hops, find.timeouts].map(|it| it.try_into().unwrap_or(u8::MAX));
+        let message = Message::LookupFailed(LookupFailed {
+            lookup,
+            reason,
+            hops,
+            timeouts,
+        });
         self.push(RouterOutput::Tell { to, message });
     }
 

@@ -36,6 +36,11 @@ impl Trail {
     pub(super) fn is_waiting(&self) -> bool {
         !self.steps.is_empty()
     }
+
+    /// Lets the next attempt ask the dead members again. Returns the hops and timeouts of this one.
+    fn end_attempt(&mut self) -> (usize, usize) {
+        (self.path.len(), std::mem::take(&mut self.dead).len())
+    }
 }
 
 /// A step that has no answer yet.
@@ -55,7 +60,7 @@ pub(super) struct Walk {
 
 impl Router {
     /// Answers one step of another node's iterative lookup.
-    pub fn handle_next_hop(&mut self, reply: ReplyTo, ask: &NextHop, _now: Now) {
+    pub fn handle_next_hop(&mut self, reply: ReplyTo, from: &NodeName, ask: &NextHop, _now: Now) {
         if !self.view.is_serving() {
             return self.refuse(reply, FailureCode::NotMember, "is not a member of the ring");
         }
@@ -66,6 +71,9 @@ impl Router {
             },
             None => NextHopAnswer::Closer(self.closer(&ask.target, &ask.avoid, true)),
         };
+        if let NextHopAnswer::Owner { owner, .. } = &answer {
+            self.note_cacher(owner, from, reply.request);
+        }
         let message = Message::NextHopAnswer(answer);
         self.push(RouterOutput::Answer { reply, message });
     }
@@ -220,7 +228,7 @@ impl Router {
             path: Some(path),
         };
         if !found.arc().contains(&search.target) {
-            self.search_failed(walk.lookup, LookupFailure::NoRoute, now);
+            self.search_failed(walk.lookup, LookupFailure::NoRoute, (1, 0), now);
             return Err(Misbehaviour::WrongArc { from: from.clone() });
         }
         self.search_found(found);
@@ -268,8 +276,8 @@ impl Router {
         let trail = &mut search.trail;
         if trail.path.len() > limit && limit > 0 {
             // The owner may only have been slow.
-            trail.dead.clear();
-            return self.search_failed(lookup, LookupFailure::HopLimit, now);
+            let spent = trail.end_attempt();
+            return self.search_failed(lookup, LookupFailure::HopLimit, spent, now);
         }
         let Some(to) = next else {
             if !trail.is_waiting() {
@@ -297,8 +305,8 @@ impl Router {
         let trail = &mut search.trail;
         let is_fruitless = trail.dead.len() == trail.dead_before;
         if is_fruitless || trail.path.is_empty() && has_via {
-            trail.dead.clear();
-            return self.search_failed(lookup, LookupFailure::NoRoute, now);
+            let spent = trail.end_attempt();
+            return self.search_failed(lookup, LookupFailure::NoRoute, spent, now);
         }
         trail.dead_before = trail.dead.len();
         let asked = trail.path.iter().enumerate();

@@ -254,7 +254,6 @@ impl Ring {
         if let Message::Join(Join { joiner: who, .. })
         | Message::Notify(Notify { candidate: who, .. }) = message
             && who.name() == from
-            && self.members.len() > 1
         {
             for member in &mut self.members {
                 member.unbury_with_host(who);

@@ -21,6 +21,7 @@ use crate::time::Now;
 
 use super::arcs::ArcCache;
 use super::bounds::{ARCS_MAX, SEARCHES_MAX, SUSPECTS_MAX, SUSPICION};
+use super::cachers::Cacher;
 use super::forward::Hop;
 use super::iterative::Walk;
 use super::misbehaviour::Misbehaviour;
@@ -109,8 +110,9 @@ pub struct Router {
     pub(super) overlay: Overlay,
     pub(super) ids: RequestIds,
     pub(super) arcs: ArcCache,
+    pub(super) cachers: BTreeSet<Cacher>,
     pub(super) rtt: RttTable,
-    lateness: Duration,
+    pub(super) lateness: Duration,
     pub(super) hedges: Hedges,
     pub(super) has_proximity: bool,
     pub(super) suspects: BTreeMap<NodeName, Duration>,
@@ -139,6 +141,7 @@ impl Router {
             overlay: Overlay::default(),
             ids,
             arcs: ArcCache::new(config.arcs_max, seed),
+            cachers: BTreeSet::new(),
             rtt: RttTable::new(RTT_BOUNDS),
             lateness: Duration::ZERO,
             hedges: Hedges::new(config.direct && config.retry),
@@ -255,8 +258,8 @@ impl Router {
             .retain(|node, _| names(old, node) || !names(&view, node));
         if self.view.own != view.own {
             self.arcs.epoch += 1;
-            // The former owner of a split arc would answer `NotOwner`, but only while it runs. If it has stalled since,
-            // a write to it would end as unknown, although the present owner is healthy.
+            self.tell_cachers(&view);
+            // The former owner of a split arc cannot tell this router if it has stalled before the join.
             for own in &view.own {
                 for neighbour in own.predecessor.iter().chain(&own.successors) {
                     self.arcs.forget_split_by(neighbour);
@@ -293,6 +296,12 @@ impl Router {
     /// Drops all cached arcs of a node that has left the ring.
     pub fn forget_node(&mut self, node: &NodeName) {
         self.arcs.forget_node(node);
+    }
+
+    /// `node` is down, so it has no arcs and needs no news of the own ones.
+    pub fn handle_down(&mut self, node: &NodeName) {
+        self.forget_node(node);
+        self.cachers.retain(|it| it.1 != *node);
     }
 
     /// Lookups try `node` last, or as usual again, because the caller has news of it.
@@ -338,7 +347,8 @@ impl Router {
     ) -> Result<(), Misbehaviour> {
         super::misbehaviour::speaks_for(from, "Found", &found.owner)?;
         let Some(search) = self.searches.get(&found.lookup) else {
-            // The lookup has ended, or an earlier process of this node has started it.
+            // The arc has shrunk, the lookup has ended, or an earlier process of this node has started it.
+            self.arcs.forget_unless(found.arc().after, found.owner.id());
             return Ok(());
         };
         if !found.arc().contains(&search.target) {
@@ -351,7 +361,8 @@ impl Router {
 
     /// Handles the message of a hop that has given up a lookup of this router.
     pub fn handle_lookup_failed(&mut self, failed: &LookupFailed, now: Now) {
-        self.search_failed(failed.lookup, failed.reason, now.mono);
+        let spent = (failed.hops.into(), failed.timeouts.into());
+        self.search_failed(failed.lookup, failed.reason, spent, now.mono);
     }
 
     /// Handles the answer to one of this router's requests.

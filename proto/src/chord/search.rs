@@ -25,7 +25,12 @@ pub(super) struct Search {
     deadline: Duration,
     /// When the lookup is repeated or ended.
     due: Duration,
-    attempts: u32,
+    /// When it began, or when the ring last changed.
+    began: Duration,
+    /// The hops and timeouts of the attempts that have failed.
+    spent: Route,
+    /// Whether the last attempt is on its way, so that the end of `patience` counts as a timeout.
+    is_awaited: bool,
     /// The time for the result of the next attempt. It doubles with each one.
     patience: Duration,
     failure: Option<LookupFailure>,
@@ -52,7 +57,9 @@ impl Search {
             via,
             deadline,
             due: now,
-            attempts: 0,
+            began: now,
+            spent: Route::default(),
+            is_awaited: false,
             patience: FIRST_PATIENCE,
             failure: None,
             trail: Trail::default(),
@@ -85,15 +92,13 @@ impl Router {
             self.arcs.insert(after, found.owner.clone());
         }
         let (rounds, silent) = search.rounds;
-        let short = |count: usize| u8::try_from(count).unwrap_or(u8::MAX);
+        let mut route = search.spent;
+        route.count(found.hops, found.timeouts);
+        route.count(rounds.len(), silent);
         let result = Ok(LookupFound {
             owner: found.owner,
             predecessor: found.predecessor,
-            route: Route {
-                rpcs: short(usize::from(found.hops) + rounds.len()),
-                timeouts: short(usize::from(found.timeouts) + silent),
-                cached: false,
-            },
+            route,
             path: found
                 .path
                 .map(|path| [rounds, path].concat())
@@ -103,17 +108,21 @@ impl Router {
         self.push(RouterOutput::Done { ticket, result });
     }
 
-    /// Handles a failed attempt. A lookup that starts at a given node (`via`) ends with it. Any
+    /// Handles a failed attempt with its hops and timeouts. A lookup that starts at a given node (`via`) ends with it. Any
     /// other is repeated until its deadline, to give the ring time to repair itself.
     pub(super) fn search_failed(
         &mut self,
         lookup: RequestId,
         reason: LookupFailure,
+        (hops, timeouts): (usize, usize),
         now: Duration,
     ) {
         let Some(search) = self.searches.get_mut(&lookup) else {
             return;
         };
+        let (rounds, silent) = std::mem::take(&mut search.rounds);
+        search.spent.count(hops + rounds.len(), timeouts + silent);
+        search.is_awaited = false;
         let is_outside = !self.view.is_serving() || !self.config.retry;
         if search.via.is_some() || is_outside || search.deadline <= now {
             return self.fail_search(lookup, reason);
@@ -121,8 +130,9 @@ impl Router {
         search.failure = Some(reason);
         // The messages get through, so the next attempt needs no more time.
         search.patience = search.patience.min(FIRST_PATIENCE / 2);
-        let pause = RETRY_PAUSE_MIN * (1 << search.attempts.min(6));
-        self.set_search_timer(lookup, now + pause.min(RETRY_PAUSE_MAX));
+        // No event tells the origin that a distant arc has an owner again, so the pause adds only a part to its wait.
+        let pause = now.saturating_sub(search.began) / 4 + self.lateness;
+        self.set_search_timer(lookup, now + pause.clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX));
     }
 
     /// Repeats the lookups that have failed, because the ring has changed since. If `paths_changed`,
@@ -131,7 +141,7 @@ impl Router {
         let mut repeated = Vec::new();
         for (lookup, search) in &mut self.searches {
             if search.failure.is_some() || paths_changed && search.via.is_none() {
-                search.attempts = 0;
+                (search.began, search.is_awaited) = (now.mono, false);
                 // The owner answers on a path of its own, which may be replaced a little later.
                 search.patience = match paths_changed {
                     true => NEW_PATH_PATIENCE / 2,
@@ -153,7 +163,8 @@ impl Router {
             let reason = search.failure.unwrap_or(LookupFailure::Deadline);
             return self.fail_search(lookup, reason);
         }
-        search.attempts += 1;
+        let is_lost = std::mem::take(&mut search.is_awaited);
+        search.spent.count(0_u8, is_lost);
         search.patience = (search.patience * 2).min(FIRST_PATIENCE * 16);
         let patience = search.patience;
         self.set_search_timer(lookup, now + patience);
@@ -226,7 +237,7 @@ impl Router {
 
     /// Follows the ring to the owner, beginning with `first` if that is known to be near.
     fn seek_owner(&mut self, lookup: RequestId, first: Option<Peer>, now: Duration) {
-        let Some(search) = self.searches.get(&lookup) else {
+        let Some(search) = self.searches.get_mut(&lookup) else {
             return;
         };
         let is_traced = search.mode.is_traced();
@@ -250,6 +261,7 @@ impl Router {
         if search.mode == LookupMode::Iterative {
             return self.first_step(lookup, first, now);
         }
+        search.is_awaited = true;
         let find = FindSuccessor {
             target: search.target,
             origin: self.origin.clone(),

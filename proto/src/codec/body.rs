@@ -36,6 +36,7 @@ pub(super) struct Body<'p, 'a> {
     pub(super) params: &'p RingParams,
     pub(super) known: Option<&'p Decoder>,
     pub(super) kind: u8,
+    pub(super) flags: u16,
     pub(super) request: RequestId,
     pub(super) bytes: &'a [u8],
 }
@@ -52,6 +53,7 @@ impl<'p, 'a> Body<'p, 'a> {
             params,
             known,
             kind: header.kind,
+            flags: header.flags,
             request: header.request,
             bytes,
         }

@@ -11,7 +11,7 @@ use rkyv::rancor::Failure;
 use rkyv::ser::allocator::SubAllocator;
 
 use super::body::{Layout as _, Varied as _};
-use super::{copies, kind};
+use super::{copies, kind, ring};
 use crate::frame::{HEADER_BYTES, Header};
 use crate::limits::{LONG_FRAME_BODY_BYTES_MAX, PEERS_IN_MESSAGE_MAX, REASON_BYTES_MAX};
 use crate::message::{Answer, Message, RequestId};
@@ -36,7 +36,7 @@ pub fn encode_flagged(out: &mut Vec<u8>, flags: u16, request: RequestId, message
     let start = begin_frame(
         out,
         kind::of(message),
-        flags,
+        flags | ring::flags_of(message),
         copies::id_of(message, request),
     );
     kind::write_body(out, message);

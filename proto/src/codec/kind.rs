@@ -121,6 +121,8 @@ kinds! {
         113 PROBES           Probes,
         114 CONFIRMED        Confirmed,
         120 ROUND_PROBE      RoundProbe,
+        126 RUN              Run,
+        127 RUN_ANSWERS      RunAnswers,
     }
     // The variants whose content chooses among several kinds.
     varied {
@@ -204,7 +206,7 @@ pub(crate) const fn is_labelled(kind: u8) -> bool {
 pub const fn is_on_copies(kind: u8) -> bool {
     matches!(
         kind,
-        COPIES_ASK | LABELLED_ASK | ASK_IN_TERM | GROUP_ASK | APPEND
+        COPIES_ASK | LABELLED_ASK | ASK_IN_TERM | GROUP_ASK | APPEND | RUN
     ) || needs_ranks(kind)
 }
 
@@ -219,7 +221,7 @@ const fn needs_ranks(kind: u8) -> bool {
 pub const fn needs_upgrade(kind: u8) -> bool {
     is_labelled(kind)
         || is_request_batch(kind)
-        || matches!(kind, ASK_IN_TERM | GROUP_ASK)
+        || matches!(kind, ASK_IN_TERM | GROUP_ASK | RUN)
         || needs_ranks(kind)
 }
 

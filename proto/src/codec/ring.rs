@@ -11,8 +11,8 @@ use crate::id::Id;
 use crate::kademlia::K_MAX;
 use crate::limits::{PEERS_IN_MESSAGE_MAX, SUCCESSORS_MAX};
 use crate::message::{
-    FindSuccessor, Found, GetNeighbours, Join, JoinAnswer, Leave, LookupFailed, Neighbours,
-    NextHop, NextHopAnswer, Notify, RequestId,
+    FindSuccessor, Found, GetNeighbours, Join, JoinAnswer, Leave, LookupFailed, Message,
+    Neighbours, NextHop, NextHopAnswer, Notify, RequestId,
 };
 use crate::peer::Peer;
 use crate::wire;
@@ -75,6 +75,16 @@ impl Layout<'_> for Found {
     }
 }
 
+/// The counts of a `LookupFailed` are the flags of its frame. A node of 0.4.0 ignores those, and would refuse a longer
+/// body.
+#[inline]
+pub(super) const fn flags_of(message: &Message<'_>) -> u16 {
+    match message {
+        Message::LookupFailed(it) => u16::from_le_bytes([it.hops, it.timeouts]),
+        _ => 0,
+    }
+}
+
 impl Layout<'_> for LookupFailed {
     fn write(&self, out: &mut Vec<u8>) {
         let (lookup, reason) = (self.lookup.0, self.reason.to_byte());
@@ -83,9 +93,12 @@ impl Layout<'_> for LookupFailed {
 
     fn read(body: &Body<'_, '_>) -> Result<Self, DecodeError> {
         let failed = body.fixed::<wire::ArchivedLookupFailed>()?;
+        let [hops, timeouts] = body.flags.to_le_bytes();
         Ok(Self {
             lookup: RequestId(failed.lookup.to_native()),
             reason: code(failed.reason)?,
+            hops,
+            timeouts,
         })
     }
 }

@@ -99,6 +99,8 @@ fn ring_samples() -> Vec<Message<'static>> {
         Message::LookupFailed(LookupFailed {
             lookup,
             reason: LookupFailure::NoRoute,
+            hops: 0,
+            timeouts: 0,
         }),
         Message::NextHop(NextHop {
             target,
@@ -320,6 +322,17 @@ fn every_message_survives_the_way() {
 }
 
 #[test]
+fn a_failed_lookup_tells_its_hops_and_timeouts() {
+    let failed = Message::LookupFailed(LookupFailed {
+        lookup: ID,
+        reason: LookupFailure::HopLimit,
+        hops: 13,
+        timeouts: 2,
+    });
+    assert_eq!(decoded(&encoded(&failed)), Ok(failed));
+}
+
+#[test]
 fn every_truncation_is_refused() {
     for message in samples() {
         let frame = encoded(&message);
@@ -335,6 +348,8 @@ fn every_truncation_is_refused() {
                 message,
                 Message::Copies(_)
                     | Message::CopiesResponse(_)
+                    | Message::Run(_)
+                    | Message::RunAnswers(_)
                     | Message::Page(_)
                     | Message::Probes(_)
                     | Message::RoundAnswer(_)

@@ -410,12 +410,21 @@ impl<V> Value<V> {
 /// has passed the request on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Route {
-    /// Nodes contacted other than the gateway, the owner included.
+    /// Nodes contacted in all attempts other than the gateway, the owner included.
     pub rpcs: u8,
     /// Nodes found dead on the way and skipped.
     pub timeouts: u8,
     /// Whether the owner came from the arc cache.
     pub cached: bool,
+}
+
+impl Route {
+    /// Adds the counts of an attempt.
+    pub fn count(&mut self, rpcs: impl Into<usize>, timeouts: impl Into<usize>) {
+        let add = |sum: u8, more: usize| u8::try_from(usize::from(sum) + more).unwrap_or(u8::MAX);
+        self.rpcs = add(self.rpcs, rpcs.into());
+        self.timeouts = add(self.timeouts, timeouts.into());
+    }
 }
 
 /// A request could not be served.

@@ -22,6 +22,7 @@ mod verdict;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use proto::features;
 use proto::message::ReplyTo;
 use proto::message::peers::{Finding, Rumour};
 use proto::peer::NodeName;
@@ -161,6 +162,18 @@ impl Peers {
     /// Whether this shard's own link to a peer is in use.
     pub(crate) fn is_linked(&self, host: &NodeName) -> bool {
         self.table.get(host).is_some_and(Peer::is_linked)
+    }
+
+    /// Whether a peer takes runs, if that link is in use.
+    pub(crate) fn takes_runs(&self, host: &NodeName) -> Option<bool> {
+        let peer = self.table.get(host).filter(|it| it.is_linked())?;
+        Some(peer.features? & features::RUNS != 0)
+    }
+
+    /// Whether the frames for a peer are dropped.
+    pub(crate) fn lacks_path(&self, host: &NodeName) -> bool {
+        let lacks_path = |it: &Peer| matches!(it.path, Path::Failing | Path::Down);
+        self.table.get(host).is_some_and(lacks_path)
     }
 
     pub(crate) fn set_neighbours(&mut self, hosts: Vec<NodeName>) {

@@ -103,22 +103,7 @@ impl Core {
         let id =
             |slot: u16, exchange| RequestId::of(self.config.thread, TAG_COPIES, slot, exchange);
         match output {
-            Output::Request {
-                to,
-                slot,
-                exchange,
-                request,
-            } => {
-                let id = id(slot.number(), exchange.unwrap_or(NO_EXCHANGE));
-                let request = self.capabilities.fit(Message::Copies(request));
-                self.outbox.note_slot();
-                self.outbox.send(&to, id, &request);
-            }
-            Output::Response { to, response } => {
-                let response = self.capabilities.fit(Message::CopiesResponse(response));
-                self.outbox.note_slot();
-                self.outbox.reply(to, &response);
-            }
+            Output::Request { .. } | Output::Response { .. } => self.send_in_runs(output),
             // The slot with the number of a shard is on that shard.
             Output::Append { to, shard, frame } => self
                 .outbox

@@ -328,7 +328,7 @@ impl Core {
                     }
                 }
                 RouterOutput::Tell { to, message } => {
-                    self.outbox.send(&to, lookup_of(&message), &message);
+                    self.tell_router(to, lookup_of(&message), &message);
                 }
                 RouterOutput::Answer { reply, message } => self.outbox.reply(reply, &message),
                 RouterOutput::Done { ticket, result } => {

@@ -110,7 +110,7 @@ impl Core {
     }
 
     /// Handles a frame that is no request on a key, or passes it to the shard that it concerns.
-    fn route_frame(&mut self, sender: &Sender<'_>, header: Header, body: &[u8]) {
+    pub(super) fn route_frame(&mut self, sender: &Sender<'_>, header: Header, body: &[u8]) {
         if header.kind == kind::LEVEL {
             self.note_level(&header, body);
         }

@@ -32,6 +32,8 @@ pub(super) enum Needs {
     Nothing,
     /// This shard's own link, and no tunnel.
     Link,
+    /// Such a link to a peer that takes runs. It may have restarted with version 0.4.0.
+    Runs,
     /// The link on which a stream or a tunnel began. No later link may carry the request.
     SameLink,
 }
@@ -54,7 +56,7 @@ pub(super) enum Fate {
 #[inline]
 #[rustfmt::skip]
 pub(super) const fn rules(kind: u8) -> Rules {
-    use Needs::{Link, Nothing, SameLink};
+    use Needs::{Link, Nothing, Runs, SameLink};
     use kind::*;
 
     let (home, needs, when_full) = match kind {
@@ -69,9 +71,10 @@ pub(super) const fn rules(kind: u8) -> Rules {
         GROUP_ASK | RANKED_ASK                  => (Home::Slot,  Nothing,  Fate::Refused),
         SCAN | EVICT                            => (Home::Slot,  Nothing,  Fate::Lost),
         LEVEL                                   => (Home::Ring,  Nothing,  Fate::Waits),
-        RUMOUR | SLOTS                          => (Home::Any,   Link,     Fate::Lost),
+        RUMOUR                                  => (Home::Any,   Link,     Fate::Lost),
         APPEND | RANKED_APPEND                  => (Home::Slot,  SameLink, Fate::StreamRefused),
         PROBES | ROUND_PROBE                    => (Home::Slot,  SameLink, Fate::Waits),
+        RUN                                     => (Home::Any,   Runs,     Fate::Lost),
         TUNNEL                                  => (Home::Any,   SameLink, Fate::Lost),
         _                                       => (Home::Any,   Nothing,  Fate::Lost),
     };

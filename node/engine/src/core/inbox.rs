@@ -105,14 +105,7 @@ impl Core {
                 let name = &from;
                 self.take_frame(&Sender { reply, name, role }, &header, &body);
             }
-            Mail::Reply { link, frames } => {
-                for frame in codec::frames(&frames).flatten() {
-                    if !inbound::ends_waits(frame.header.kind) {
-                        self.outbox.note_slot();
-                    }
-                }
-                self.outbox.relay((self.config.thread, link), frames);
-            }
+            Mail::Reply { link, frames } => self.outbox.relay((self.config.thread, link), frames),
             Mail::RequestBatch(_) => unreachable!("runs are served together"),
             Mail::Answer { asker, answer } => {
                 self.pass_answer(asker, &answer.map(|span| values.get(span)));

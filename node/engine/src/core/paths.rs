@@ -13,7 +13,7 @@ use super::effect::Effect;
 use super::frames::{BrokenRule, Sender};
 use super::mail::Mail;
 use crate::cluster::peers::{Path, PeersOutput, Via};
-use crate::ids::{self, Origin, TAG_CARRIED, TAG_COPIES, TAG_PEERS};
+use crate::ids::{self, Origin, TAG_CARRIED, TAG_PEERS, TAG_ROUTER};
 
 impl Core {
     /// Puts an effect on its path. Returns it unless it has gone into a tunnel or was dropped.
@@ -33,14 +33,9 @@ impl Core {
         }
     }
 
-    fn route_frames(&mut self, to: NodeName, mut frames: Vec<u8>) -> Option<Effect> {
+    fn route_frames(&mut self, to: NodeName, frames: Vec<u8>) -> Option<Effect> {
         match self.peers.route(&to, self.now.mono) {
-            Path::Direct => {
-                if self.outbox.has_slots() && self.peers.is_linked(&to) {
-                    frames = codec::join_slots(&frames, TAG_COPIES);
-                }
-                return Some(Effect::Send { to, frames });
-            }
+            Path::Direct => return Some(Effect::Send { to, frames }),
             Path::Tunnel(via) => {
                 let mut wanted = Vec::with_capacity(frames.len());
                 for frame in codec::frames(&frames).map_while(Result::ok) {
@@ -63,14 +58,9 @@ impl Core {
         None
     }
 
-    fn route_reply(&mut self, link: u64, mut frames: Vec<u8>) -> Option<Effect> {
+    fn route_reply(&mut self, link: u64, frames: Vec<u8>) -> Option<Effect> {
         match Origin::of(link) {
-            Origin::Link(_) => {
-                if self.outbox.has_slots() {
-                    frames = codec::join_slots(&frames, TAG_COPIES);
-                }
-                return Some(Effect::Reply { link, frames });
-            }
+            Origin::Link(_) => return Some(Effect::Reply { link, frames }),
             Origin::Tunnel(number) => {
                 let to = self.tunnels.end_of(number)?;
                 match wrap(to.request, &frames, self.config.params.value_max as usize) {
@@ -90,6 +80,19 @@ impl Core {
         for frame in codec::frames(frames).map_while(Result::ok) {
             // The gateway treats an answer that it cannot read like a lost one, and asks again.
             self.take_answer_frame(&name, &frame, true).ok();
+        }
+    }
+
+    /// Sends a message of the router. The origin of a lookup has just run, even if this thread has not reached it since
+    /// it was down. So its answer passes the verdict, together with a ping that may end it.
+    pub(super) fn tell_router(&mut self, to: NodeName, id: RequestId, message: &Message<'_>) {
+        if id.tag() == TAG_ROUTER && self.peers.lacks_path(&to) {
+            let mut frames = codec::frame(id, message);
+            let ping = ids::of_ping(self.config.thread, self.now.mono);
+            codec::encode(&mut frames, ping, &Message::Ping);
+            self.outbox.first.push_back(Effect::Send { to, frames });
+        } else {
+            self.outbox.send(&to, id, message);
         }
     }
 
@@ -255,7 +258,7 @@ impl Core {
                 if let Some(ring) = &mut self.ring {
                     ring.handle_down(&host, now);
                 }
-                self.router.forget_node(&host);
+                self.router.handle_down(&host);
                 self.router.retry_lookups(true, now);
                 self.steer_gateway(|it, cx| it.handle_down(&host, is_dead, cx));
             }
@@ -373,8 +376,7 @@ impl Core {
 
 /// The messages of a tunnel that carry these frames; `None` if one of them is too long for that.
 fn wrap(id: RequestId, frames: &[u8], value_max: usize) -> Option<Vec<u8>> {
-    let joined = codec::join_slots(frames, TAG_COPIES);
-    let (mut wrapped, mut rest) = (Vec::new(), &joined[..]);
+    let (mut wrapped, mut rest) = (Vec::new(), frames);
     while !rest.is_empty() {
         let fitting = &rest[..rest.len().min(TUNNEL_BYTES_MAX)];
         let whole = codec::frames(fitting).map_while(Result::ok);

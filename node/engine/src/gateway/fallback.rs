@@ -155,8 +155,8 @@ impl Gateway {
         if let Answer::Owner(owner) = &mut answer {
             owner.elapsed_us = elapsed_us(operation.terms.since, cx.now);
         }
-        // The hops are those of the way that has answered: the third node, and the nodes that it has contacted.
-        operation.route.rpcs = 1;
+        // The third node is one more hop, and its answer has the nodes that it has contacted.
+        operation.route.count(1_u8, 0_u8);
         operation.route.cached = false;
         add_route(&mut answer, operation.route);
         self.note_detour(index);

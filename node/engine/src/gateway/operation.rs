@@ -443,7 +443,7 @@ impl Operation {
     /// The peer did not answer in time. If the operation is a write, the peer may have applied it,
     /// and the result is the peer and the time since it was asked.
     pub(super) fn note_silence(&mut self, now: Now) -> Option<(NodeName, Duration)> {
-        self.route.timeouts = self.route.timeouts.saturating_add(1);
+        self.route.count(0_u8, 1_u8);
         let peer = self.peer()?.clone();
         self.history.silent = Some(peer.clone());
         self.terms.is_doubtful |= self.may_be_applied();

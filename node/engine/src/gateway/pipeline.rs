@@ -112,10 +112,8 @@ impl Gateway {
         {
             self.operations.at(index).end_queue(cx.now);
             let operation = self.attempt(index, host, cx.router, cx.now);
-            operation.route = Route {
-                timeouts: operation.route.timeouts,
-                ..FIRST_ROUTE
-            };
+            operation.route.count(1_u8, 0_u8);
+            operation.route.cached = true;
             operation.chain();
             self.join_batch(index, request_batch, batch::FOLLOWS);
             // The nearest comes first. If that one is in the chain already, so are all before it.

@@ -58,7 +58,7 @@ impl Gateway {
             operation.history.may_be_passed_on |= was_up && is_down;
             // A read changes nothing, and a write on a path that was never up has not left. So these are sent again.
             if !operation.attempt.is_stranded {
-                operation.route.timeouts = operation.route.timeouts.saturating_add(1);
+                operation.route.count(0_u8, 1_u8);
                 operation.history.silent = Some(host.clone());
                 self.back_off(index, cx.now);
             }
@@ -180,9 +180,8 @@ impl Gateway {
         if !operation.terms.asker.is_client() && operation.passed_tag().is_none() {
             return self.send_back(index, cx);
         }
-        operation.route.rpcs = 1;
         operation.history.is_diverted = true;
-        self.ask_owner(index, host, cx);
+        self.ask_owner(index, host, 1, cx);
     }
 
     /// Applies the owner's new verdict on a request that has waited here. Returns its terms if it may take that `way`

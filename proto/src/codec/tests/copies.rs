@@ -5,6 +5,7 @@ use crate::label::Kind;
 use crate::membership::{GROUP_HOSTS_MAX, HardState, Membership};
 use crate::message::copies::{Authority, Copied, CopyInfo, Entry, Request, Response};
 use crate::message::group::{CopyState, Holding, OwnerTerm, Progress};
+use crate::message::run::{RUN_SLOTS_MAX, Run, SlotMessage};
 use crate::rank::{RANK_BYTES, Rank};
 
 pub(super) fn samples() -> Vec<Message<'static>> {
@@ -13,7 +14,60 @@ pub(super) fn samples() -> Vec<Message<'static>> {
         let requests = requests.into_iter().map(Box::new).map(Message::Copies);
         requests.chain(responses.into_iter().map(Message::CopiesResponse))
     });
-    messages.collect()
+    let (request, response) = (Box::new(Request::Remind), Response::Release);
+    let runs = [
+        Message::Run(Box::new(twice(request))),
+        Message::RunAnswers(Box::new(twice(response))),
+    ];
+    messages.chain(runs).collect()
+}
+
+fn twice<M: SlotMessage + std::fmt::Debug>(message: M) -> Run<M> {
+    let mut run = Run::new(RequestId(1), message.clone());
+    run.join(RequestId(2), message).unwrap();
+    run
+}
+
+#[test]
+fn a_run_gives_each_slot_its_own_message_back() {
+    let (mut requests, mut responses) = (Vec::new(), Vec::new());
+    for message in samples() {
+        match message {
+            Message::Copies(it) => requests.push(it),
+            Message::CopiesResponse(it) => responses.push(it),
+            _ => {}
+        }
+    }
+    check_runs(&requests, Message::Run);
+    check_runs(&responses, Message::RunAnswers);
+}
+
+/// Each sample joins the samples that differ from it only in their numbers, and no others.
+fn check_runs<M: SlotMessage + std::fmt::Debug>(
+    samples: &[M],
+    wrap: fn(Box<Run<M>>) -> Message<'static>,
+) {
+    let with = |mut message: M, number: u64| {
+        let places = message.numbers().into_iter().flatten().flatten();
+        (number..).zip(places).for_each(|(number, it)| *it = number);
+        message
+    };
+    for sample in samples {
+        let mut sent = vec![(RequestId(0), sample.clone())];
+        let mut run = Run::new(RequestId(0), sample.clone());
+        for (number, other) in (1..).zip(samples.iter().cycle().take(10_000)) {
+            let other = with(other.clone(), number);
+            match run.join(RequestId(number), other.clone()) {
+                Ok(()) => sent.push((RequestId(number), other)),
+                Err(refused) => assert_eq!(refused, other),
+            }
+        }
+        assert_eq!(Vec::from_iter(run.messages()), sent);
+        let may_join = sample.clone().numbers().is_some();
+        assert_eq!(sent.len(), if may_join { RUN_SLOTS_MAX } else { 1 });
+        let message = wrap(Box::new(run));
+        assert_eq!(decoded(&encoded(&message)) == Ok(message.clone()), may_join);
+    }
 }
 
 #[rustfmt::skip]

@@ -7,7 +7,7 @@ use crate::message::stream::Streamed;
 use crate::rank::Rank;
 
 pub(super) fn samples() -> [Vec<u8>; 6] {
-    let (mut requests, mut answers, mut reminders) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut requests, mut answers) = (Vec::new(), Vec::new());
     let key = Key::from_name(LONG_NAME);
     request_batch::begin(&mut requests, ID);
     request_batch::append(&mut requests, RequestId(1), 0, &Request::get(key));
@@ -22,17 +22,13 @@ pub(super) fn samples() -> [Vec<u8>; 6] {
     encode(&mut answers, RequestId(1), &Message::NotOwner);
     batch::close(&mut answers, 0);
 
-    for slot in 0..2 {
-        let reminder = Message::Copies(Box::new(copies::Request::Remind));
-        encode(&mut reminders, RequestId::of(0, 5, slot, 1), &reminder);
-    }
     [
         append(false),
         append(true),
         requests,
         voted,
         answers,
-        join_slots(&reminders, 5),
+        reminders(),
     ]
 }
 
@@ -45,6 +41,32 @@ fn the_records_of_a_stream_are_read_as_they_were_written() {
         assert_eq!(Vec::from_iter(read.iter().map(Appended::read)), sent);
         assert_eq!(span, SPAN);
     }
+}
+
+#[test]
+fn the_joined_messages_of_the_release_are_read() {
+    let frame = reminders();
+    let body = &frame[HEADER_BYTES..];
+    let read = split_slots(body)
+        .unwrap()
+        .into_iter()
+        .map(|(header, body)| {
+            let message = decode(&params(), &header, body).unwrap();
+            (header.request.instance(), message)
+        });
+    let reminder = Message::Copies(Box::new(copies::Request::Remind));
+    assert!(read.eq([(0, reminder.clone()), (1, reminder)]));
+    assert!(split_slots(&body[..body.len() - 1]).is_err());
+    assert!(split_slots(&body.repeat(65)).is_err());
+}
+
+/// Only a node of 0.4.0 writes such a frame.
+fn reminders() -> Vec<u8> {
+    let mut lines = include_str!("../golden.txt").lines();
+    let hex = lines.find_map(|it| it.strip_prefix("Slots ")).unwrap();
+    let hex = hex.replace(' ', "");
+    let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+    (0..hex.len()).step_by(2).map(byte).collect()
 }
 
 fn append(is_ranked: bool) -> Vec<u8> {

@@ -173,14 +173,14 @@ fn count_changes(hosts: usize, has_keys: bool, events: &[&str]) {
         assert_eq!(outcome.failure, None, "{context}");
         // The most steps and messages, in thousands.
         let (steps_max, messages_max) = match (event, hosts) {
-            ("found", 5) => (1_200, 600),
-            ("found", _) => (2_800, 1_100),
-            ("restart", 5) => (530, 280),
-            ("restart", _) => (1_400, 580),
-            ("kill", _) => (120, 42),
-            ("start", _) => (210, 105),
-            ("staggered", 5) => (2_500, 1_300),
-            ("staggered", _) => (12_500, 7_400),
+            ("found", 5) => (1_200, 15),
+            ("found", _) => (2_800, 140),
+            ("restart", 5) => (530, 8),
+            ("restart", _) => (1_100, 40),
+            ("kill", _) => (85, 8),
+            ("start", _) => (190, 16),
+            ("staggered", 5) => (2_500, 150),
+            ("staggered", _) => (12_000, 800),
             _ => continue,
         };
         assert!(

@@ -287,7 +287,7 @@ mod tests {
             kind::REQUEST_BATCH,
             kind::VOTED_BATCH,
             kind::VOTER_ANSWER,
-            kind::SLOTS,
+            kind::RUN,
             kind::RUMOUR,
             kind::TUNNEL,
             kind::APPEND,

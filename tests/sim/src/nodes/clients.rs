@@ -300,8 +300,12 @@ impl Clients {
                 "node {node} answers {ticket:?} a second time: {answer:?}"
             ));
         };
-        let steps = note_coverage(&answer, coverage);
-        if steps > STEPS_MAX {
+        note_coverage(&answer, coverage);
+        // The route adds up all attempts, whereas the path is that of the last one.
+        if let Answer::Owner(found) = &answer
+            && let steps = found.path.len()
+            && steps > STEPS_MAX.into()
+        {
             return Err(format!(
                 "node {node} answers {ticket:?} after {steps} steps"
             ));
@@ -516,8 +520,8 @@ pub(super) fn name(key: usize) -> proto::key::Key {
     key_of(u16::try_from(key).expect("few keys"))
 }
 
-/// Notes the rare paths that an answer shows. Returns the number of steps to the owner.
-fn note_coverage(answer: &Answer<Vec<u8>>, coverage: &mut Coverage) -> u8 {
+/// Notes the rare paths that an answer shows.
+fn note_coverage(answer: &Answer<Vec<u8>>, coverage: &mut Coverage) {
     let route = match answer {
         Answer::Stored(stored) => stored.route,
         Answer::Changed(changed) => changed.route,
@@ -538,18 +542,17 @@ fn note_coverage(answer: &Answer<Vec<u8>>, coverage: &mut Coverage) -> u8 {
                 | FailureCode::StorageFailed
                 | FailureCode::TooFewHosts => {}
             }
-            return 0;
+            return;
         }
     };
     coverage.hit_if(RarePath::ArcCacheHit, route.cached);
     coverage.hit_if(RarePath::DeadHopPassed, route.timeouts > 0);
     coverage.hit_if(RarePath::LongWay, route.rpcs >= 3);
-    route.rpcs
 }
 
-/// More steps than any lookup may take. It is above the hop limit, 2·log2 N + s, of every ring
+/// More steps than one attempt of a lookup may take. It is above the hop limit, 2·log2 N + s, of every ring
 /// simulated here, even when members overestimate N because their neighbours lie close together.
-const STEPS_MAX: u8 = 64;
+pub(super) const STEPS_MAX: u16 = 64;
 
 /// How long after its deadline an answer may still come: requests are checked for their deadlines
 /// only from time to time, and turns can be long.

@@ -54,6 +54,8 @@ pub struct Setup {
     pub stabilize_interval: Duration,
     /// Bits of a finger digit.
     pub finger_bits: u8,
+    /// The setting `lookup_shortcuts`.
+    pub has_shortcuts: bool,
     /// `None` routes with fingers.
     pub kademlia: Option<KademliaConfig>,
     /// The settings of the logs; `None` keeps all records in memory only.
@@ -117,6 +119,7 @@ impl Setup {
             virtual_nodes: 1,
             stabilize_interval: Duration::from_secs(1),
             finger_bits: 4,
+            has_shortcuts: true,
             kademlia: None,
             log: Some(LogSetup {
                 sync: SyncPolicy::Always,
@@ -173,6 +176,10 @@ impl Setup {
         let params = self.params.clone();
         let peer = Peer::derive(&params, name, 0).expect("a ring allows one virtual node");
         let (node, shards) = (peer.id().high(), self.shards_of(Self::node_of(name)));
+        let mut router = RouterConfig::new(params.clone(), name.clone());
+        if !self.has_shortcuts {
+            (router.direct, router.arcs_max) = (false, 0);
+        }
         CoreConfig {
             thread: shard,
             shards,
@@ -187,7 +194,7 @@ impl Setup {
                 bootstrap,
                 cluster_port: 0,
             },
-            router: RouterConfig::new(params.clone(), name.clone()),
+            router,
             store: ShardConfig {
                 memory_max: self.memory_max,
                 tombstone_age_ms: self.tombstone_age_ms,

@@ -5,6 +5,7 @@ mod applications;
 mod census;
 mod forget;
 mod joins;
+mod lookups;
 mod merge;
 mod overlaps;
 mod rest;

@@ -102,14 +102,6 @@ fn show(
         kind::BATCH => write!(f, "Batch [{}]", Spoken(params, body)),
         kind::REQUEST_BATCH | kind::VOTED_BATCH => codec::request_batch::entries(body)
             .try_for_each(|it| write!(f, "Entry #{:x} {:?}; ", it.id.0, it.request())),
-        kind::SLOTS => {
-            f.write_str("Slots")?;
-            let messages = codec::split_slots(body).unwrap_or_default();
-            messages.iter().try_for_each(|(header, body)| {
-                f.write_str("; ")?;
-                show(params, header, body, f)
-            })
-        }
         _ => match codec::decode(params, header, body) {
             Ok(Message::Tunnel(Tunnel::Frames(frames) | Tunnel::From(_, frames))) => {
                 write!(f, "Tunnel [{}]", Spoken(params, frames))

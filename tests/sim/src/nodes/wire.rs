@@ -7,10 +7,12 @@
 use std::mem;
 use std::time::Duration;
 
-use proto::codec::{frames, kind};
+use proto::codec::{decode, frames, kind};
 use proto::founding_id::{FoundingId, Told};
+use proto::message::Message;
 use proto::peer::NodeName;
 
+use super::clients::STEPS_MAX;
 use super::host::{Input, Place};
 use super::link::{Cargo, Link, LinkId, Status};
 use super::net::{Side, nanos};
@@ -212,6 +214,17 @@ impl World {
         self.agenda.plan(self.now + nanos(time), event);
     }
 
+    /// No attempt of a lookup may go in circles.
+    fn check_hops(&self, bytes: &[u8]) {
+        let all = frames(bytes).flatten();
+        for frame in all.filter(|it| it.header.kind == kind::FIND_SUCCESSOR) {
+            let message = decode(&self.setup.params, &frame.header, frame.body);
+            if let Ok(Message::FindSuccessor(find)) = message {
+                assert!(find.hops <= STEPS_MAX, "a lookup takes {} hops", find.hops);
+            }
+        }
+    }
+
     /// Sends a message to one end of a link. It arrives after all messages sent there before.
     pub(super) fn transmit(&mut self, link: LinkId, toward: Side, cargo: Cargo) {
         let it = self.net.link(link);
@@ -225,6 +238,7 @@ impl World {
         if let Cargo::Frames(bytes) = &cargo {
             delay += bytes.len() as u64 * NANOS_PER_BYTE;
             self.work.count_sent(bytes);
+            self.check_hops(bytes);
             let is_doubled = path.duplicate_one_in > 0 && self.dice.one_in(path.duplicate_one_in);
             if is_doubled && toward == Side::Acceptor {
                 copy = repeatable(bytes);

@@ -69,7 +69,7 @@ pub(super) fn measure(nodes: u16, seconds: u32) -> Result<(Vec<Measured>, String
          Round trips are 20 ms plus the distance between random points in a square of 100 ms, and each direction varies by 2 ms. \
          Every 10 s a node is killed for 5 s. Each way gets 200 lookups a second for {seconds} s. \
          The modes of one routing follow each other on one ring, so the later ones find more links open. \
-             A right lookup names the true owner, if need be after a second of repeats. \
+             A right lookup names the true owner in its first answer. \
          Upkeep is all that a node at rest sends, with TLS, the successor lists and the checks of its copies. \
              Kademlia refreshes ten times as often as by default, and runs without the cache of owners.",
             SETTINGS.join(", "),

@@ -454,7 +454,7 @@ fn take_request(
             Ok(())
         }
         Message::NextHop(ask) => {
-            router.handle_next_hop(reply, &ask, now);
+            router.handle_next_hop(reply, from, &ask, now);
             Ok(())
         }
         other => host.ring.handle_request(reply, from, &other, now),

@@ -131,7 +131,7 @@ impl StillRing {
         let router = self.router(to);
         match message {
             Message::FindSuccessor(find) => router.handle_find(reply, &name, find, now),
-            Message::NextHop(step) => router.handle_next_hop(reply, &step, now),
+            Message::NextHop(step) => router.handle_next_hop(reply, &name, &step, now),
             other => panic!("a router does not ask {other:?}"),
         }
     }

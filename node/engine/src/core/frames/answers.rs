@@ -11,7 +11,7 @@ use super::BrokenRule;
 use crate::core::Core;
 use crate::ids::{
     self, TAG_COPIES, TAG_CRAWL, TAG_HEALTH, TAG_LEVEL, TAG_PEERS, TAG_RING, TAG_ROSTER,
-    TAG_ROUTER, TAG_SCAN,
+    TAG_ROUTER, TAG_RUNS, TAG_SCAN,
 };
 use crate::operators::AdminAnswer;
 
@@ -85,7 +85,7 @@ impl Core {
                     self.steer_gateway(|it, cx| it.handle_answer(id, from, message, cx));
                 }
                 // Replication counts on the order of the answers, which two paths do not keep.
-                _ if id.tag() == TAG_COPIES && !is_path => {}
+                _ if matches!(id.tag(), TAG_COPIES | TAG_RUNS) && !is_path => {}
                 message => self.take_answer(id, from, self.capabilities.fit(message))?,
             },
         }
@@ -137,7 +137,12 @@ impl Core {
                 }
                 _ => self.counters.stray_answers += 1,
             },
-            TAG_COPIES => match message {
+            TAG_COPIES | TAG_RUNS => match message {
+                Message::RunAnswers(run) => {
+                    for (id, response) in run.messages() {
+                        self.take_response(id, from, response);
+                    }
+                }
                 Message::CopiesResponse(response) => self.take_response(request, from, response),
                 Message::Done => self.owner.handle_told(from),
                 Message::Ack(ack) => self

@@ -60,6 +60,7 @@ impl Core {
             let may_leave = match inbound::rules(kind).needs {
                 Needs::Nothing => true,
                 Needs::Link => self.peers.is_linked(peer),
+                Needs::Runs => self.peers.takes_runs(peer) == Some(true),
                 Needs::SameLink => false,
             };
             if !may_leave {

@@ -111,7 +111,7 @@ impl Core {
             }
             Message::FindNode(target) => self.router.handle_find_node(reply, from, &target, now),
             Message::NextHop(ref step) => {
-                self.router.handle_next_hop(reply, step, now);
+                self.router.handle_next_hop(reply, from, step, now);
                 self.decoder.recycle(message);
             }
             Message::Found(found) => self.router.handle_found(from, found, now)?,
@@ -131,6 +131,7 @@ impl Core {
             Message::Copies(request) => {
                 self.admit_copy_request(sender, *request, header.body_len as usize);
             }
+            Message::Run(run) => self.take_run(sender, &run),
             Message::Probes(probes) => {
                 let confirmed = self.owner.handle_probes(reply, &probes);
                 self.outbox.reply(reply, &Message::Confirmed(confirmed));
@@ -182,6 +183,7 @@ impl Core {
             | Message::Done
             | Message::Answer(_)
             | Message::CopiesResponse(_)
+            | Message::RunAnswers(_)
             | Message::RoundProbe(_)
             | Message::RoundAnswer(_)
             | Message::Confirmed(_)

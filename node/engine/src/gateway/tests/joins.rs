@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::codec::{self, kind};
+use proto::codec;
 use proto::key::Key;
 use proto::message::copies::Response;
 use proto::message::group::Progress;
@@ -144,17 +144,24 @@ fn pass_a_millisecond(net: &mut TestNet, unread: &mut Vec<Sent>) {
     net.run_timers();
     while let Some(sent) = net.take_frame() {
         let frame = codec::frames(&sent.frames).flatten().next().unwrap();
-        let messages = match frame.header.kind {
-            kind::SLOTS => codec::split_slots(frame.body).unwrap(),
-            _ => vec![(frame.header, frame.body)],
+        let Ok(message) = codec::decode(&params(), &frame.header, frame.body) else {
+            net.deliver_frame(sent);
+            continue;
         };
-        for (header, body) in messages {
+        let single = |(id, it)| (id, Message::CopiesResponse(it));
+        let messages = match message {
+            Message::RunAnswers(run) => run.messages().map(single).collect(),
+            Message::CopiesResponse(it) => vec![single((frame.header.request, it))],
+            _ => {
+                net.deliver_frame(sent);
+                continue;
+            }
+        };
+        for (id, message) in messages {
             let mut part = sent.clone();
-            part.frames.clear();
-            header.write(&mut part.frames);
-            part.frames.extend(body);
-            match codec::decode(&params(), &header, body) {
-                Ok(Message::CopiesResponse(Response::Progress(_, Progress::Ready))) => {
+            part.frames = codec::frame(id, &message);
+            match message {
+                Message::CopiesResponse(Response::Progress(_, Progress::Ready)) => {
                     unread.push(part);
                 }
                 _ => net.deliver_frame(part),
