@@ -1,7 +1,8 @@
 //! The processor time that real hosts spend on changes of their ring: a founding, a restart of all,
 //! and a kill with its return. The ring has the settings of `chordite init`, and one shard on each host.
 //!
-//! `cargo bench --bench changes` also starts 33 hosts on one core. It fails if they give up a live host.
+//! `cargo bench --bench changes` also kills one of eight hosts with a million keys, and starts 33 hosts on one core.
+//! It fails if those give up a live host.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,7 +23,7 @@ use rustix::thread::{CpuSet, Pid, sched_getcpu, sched_setaffinity};
 #[derive(Parser)]
 struct Options {
     /// Run only this case.
-    #[arg(value_parser = ["five", "crowd"])]
+    #[arg(value_parser = ["five", "eight", "crowd"])]
     case: Option<String>,
     /// Measure these builds of `chordite` in turns, and compare each with the last one.
     #[arg(long = "program", value_name = "FILE")]
@@ -44,18 +45,27 @@ fn main() {
     let is_full = options.bench && !options.test;
     let is_wanted = |name| options.case.as_deref().is_none_or(|it| it == name);
     if is_wanted("five") {
-        compare(&options.programs, if is_full { options.rounds } else { 1 });
+        let rounds = if is_full { options.rounds } else { 1 };
+        compare(&options.programs, rounds, EVENTS, five_hosts);
+    }
+    if is_wanted("eight") && is_full {
+        compare(&options.programs, options.rounds, KILL_FIGURES, eight_hosts);
     }
     if is_wanted("crowd") && is_full {
         crowd(&options.programs[0]);
     }
 }
 
-fn compare(programs: &[PathBuf], rounds: usize) {
-    let round = |_| Vec::from_iter(programs.iter().map(|it| five_hosts(it)));
+fn compare<const N: usize>(
+    programs: &[PathBuf],
+    rounds: usize,
+    names: [&str; N],
+    measure: fn(&Path) -> [f64; N],
+) {
+    let round = |_| Vec::from_iter(programs.iter().map(|it| measure(it)));
     let rounds = Vec::from_iter((0..rounds).map(round));
-    for (event, name) in EVENTS.iter().enumerate() {
-        println!("{name}, processor seconds of five hosts");
+    for (event, name) in names.iter().enumerate() {
+        println!("{name}");
         let times_of = |program: usize| Vec::from_iter(rounds.iter().map(|it| it[program][event]));
         for (index, program) in programs.iter().enumerate() {
             let times = times_of(index);
@@ -72,13 +82,8 @@ fn five_hosts(program: &Path) -> [f64; EVENTS.len()] {
     let founding = start_all(&mut hosts, program);
     hosts.kill(0..5);
     let empty_restart = start_all(&mut hosts, program);
-    write_all_slots(&hosts);
-    let before = cpu(&hosts, 4);
-    hosts.kill([4]);
-    deadline::pass(secs(3));
-    hosts.launch(4, program);
-    wait_in_sync(&hosts);
-    let kill = cpu(&hosts, 5).since(&before).as_secs_f64();
+    write(&hosts, &one_for_each_slot());
+    let [kill, _] = kill_and_return(&mut hosts, program);
     hosts.kill(0..5);
     [
         founding,
@@ -86,6 +91,27 @@ fn five_hosts(program: &Path) -> [f64; EVENTS.len()] {
         kill,
         start_all(&mut hosts, program),
     ]
+}
+
+fn eight_hosts(program: &Path) -> [f64; KILL_FIGURES.len()] {
+    let mut hosts = plan(8);
+    start_all(&mut hosts, program);
+    let names = (0..1_000_000).map(|number| format!("key{number}"));
+    write(&hosts, &Vec::from_iter(names));
+    kill_and_return(&mut hosts, program)
+}
+
+/// Kills the last host, and starts it again. Returns the processor seconds of both, and the messages of the kill.
+fn kill_and_return(hosts: &mut Hosts, program: &Path) -> [f64; 2] {
+    let last = hosts.plans.len() - 1;
+    let messages = |hosts: &Hosts| sum(hosts, last, "chordite_slot_messages_total");
+    let (messages_before, cpu_before) = (messages(hosts), cpu(hosts, last));
+    hosts.kill([last]);
+    deadline::pass(secs(3));
+    let sent = messages(hosts) - messages_before;
+    hosts.launch(last, program);
+    wait_in_sync(hosts);
+    [cpu(hosts, last + 1).since(&cpu_before).as_secs_f64(), sent]
 }
 
 fn crowd(program: &Path) {
@@ -104,12 +130,12 @@ fn crowd(program: &Path) {
         sched_setaffinity(Pid::from_raw(id), &core).expect("this process may run on that core");
     }
     let mut hosts = plan(CROWD);
-    for event in &EVENTS[..2] {
+    for event in ["founding", "restart"] {
         let began = Instant::now();
         let used = start_all(&mut hosts, program);
         let took = began.elapsed();
         println!("{event} of {CROWD} hosts on one core: {took:.1?}, {used:.1} processor seconds");
-        assert_eq!(sum(&hosts, "chordite_peers_given_up_total"), Some(0.0));
+        assert_eq!(sum(&hosts, CROWD, "chordite_peers_given_up_total"), 0.0);
         hosts.kill(0..CROWD);
     }
 }
@@ -143,14 +169,17 @@ fn wait_in_sync(hosts: &Hosts) {
     deadline::pass(millis(1_500));
 }
 
-fn write_all_slots(hosts: &Hosts) {
+fn one_for_each_slot() -> Vec<String> {
     let mut is_taken = vec![false; SLOTS.into()];
     let is_first = |name: &String| {
         let slot = usize::from(Key::from_name(name).slot().number());
         !std::mem::replace(&mut is_taken[slot], true)
     };
     let names = (0..u32::MAX).map(|number| format!("key{number}"));
-    let names = Vec::from_iter(names.filter(is_first).take(SLOTS.into()));
+    names.filter(is_first).take(SLOTS.into()).collect()
+}
+
+fn write(hosts: &Hosts, names: &[String]) {
     let mut client = Client::dial(hosts.resp(0));
     for batch in names.chunks(256) {
         let pairs = batch.iter().flat_map(|name| [name, "value"]);
@@ -166,15 +195,21 @@ fn cpu(hosts: &Hosts, count: usize) -> Cpu {
     Cpu::of_all(&pids).expect("the hosts run")
 }
 
-fn sum(hosts: &Hosts, metric: &str) -> Option<f64> {
-    let of_host = |host: &usize| hosts.page(*host, "/metrics")?.metric(metric);
-    hosts.running.keys().map(of_host).sum()
+/// The sum of a metric over the first hosts.
+fn sum(hosts: &Hosts, count: usize, metric: &str) -> f64 {
+    let of_host = |host| hosts.page(host, "/metrics")?.metric(metric);
+    let sum: Option<f64> = (0..count).map(of_host).sum();
+    sum.expect("the hosts answer")
 }
 
 const EVENTS: [&str; 4] = [
-    "founding",
-    "restart without keys",
-    "kill and return with keys",
-    "restart with keys",
+    "five hosts, processor seconds: founding",
+    "five hosts, processor seconds: restart without keys",
+    "five hosts, processor seconds: kill and return with keys",
+    "five hosts, processor seconds: restart with keys",
+];
+const KILL_FIGURES: [&str; 2] = [
+    "eight hosts with a million keys, processor seconds: kill and return",
+    "eight hosts with a million keys, messages about slots: kill",
 ];
 const CROWD: usize = 33;
