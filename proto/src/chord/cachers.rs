@@ -7,9 +7,9 @@
 use crate::message::{Found, Message, RequestId};
 use crate::peer::{NodeName, Peer};
 
-use super::RoutingView;
 use super::bounds::CACHERS_MAX;
 use super::router::{Router, RouterOutput};
+use super::{OwnMember, RoutingView};
 
 /// An own member by its index, and the node and shard of a router that may have cached its arc.
 pub(super) type Cacher = (u16, NodeName, u8);
@@ -28,13 +28,15 @@ impl Router {
     pub(super) fn tell_cachers(&mut self, view: &RoutingView) {
         for own in &view.own {
             let before = self.view.own.iter().find(|it| it.me == own.me);
-            let arc = before.and_then(|it| it.arc());
+            let arc = before.and_then(OwnMember::arc);
             let splits = |it: &Peer| arc.is_none_or(|arc| arc.contains(&it.id()));
             if !own.predecessor.as_ref().is_some_and(splits) {
                 continue;
             }
-            let cachers = self.cachers.extract_if(.., |it| it.0 == own.me.vnode());
-            for (_, to, shard) in Vec::from_iter(cachers) {
+            let all = std::mem::take(&mut self.cachers).into_iter();
+            let (told, kept) = all.partition(|it| it.0 == own.me.vnode());
+            self.cachers = kept;
+            for (_, to, shard) in told {
                 let message = Message::Found(Found {
                     lookup: RequestId::of(shard, 0, 0, 0),
                     owner: own.me.clone(),
