@@ -71,7 +71,7 @@ pub(crate) struct Shell {
     pub(crate) number: u8,
     pub(crate) is_spare: bool,
     /// The number of the node's shards.
-    shards: u8,
+    pub(crate) shards: u8,
     activity: Activity,
     clock: Clock,
     /// A copy of the shard's correction of the wall clock, for callers that have borrowed the engine.

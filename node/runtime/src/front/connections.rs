@@ -284,12 +284,14 @@ impl ApiConnections {
         while limits.awaits_files() {
             time::sleep(ROOM_PAUSE).await;
         }
-        while let excess @ 1.. = self.excess() {
-            let displaced = self.close_resting(excess);
-            if displaced < excess {
-                let running = shell.look(Core::threads_running);
-                self.moves.tell_crowding(shell.number, running);
-            }
+        while self.excess() > 0 {
+            let running = shell.look(Core::threads_running);
+            let displaced = if running > shell.shards {
+                self.moves.tell_crowding(running - 1, shell.number);
+                0
+            } else {
+                self.close_on_shards()
+            };
             shell.warn("connections", |left_out| {
                 tracing::warn!(
                     max = limits.api,
@@ -307,10 +309,35 @@ impl ApiConnections {
         }
     }
 
-    /// Closes idle connections for a shard that has too few of them itself. All threads do so at once, each by its share.
-    pub(super) fn close_own_part(&self) {
-        let all = self.shell.connections_max.open().max(1);
-        self.close_resting((self.excess() * self.open()).div_ceil(all));
+    /// Closes idle connections for a shard that has no room for new ones.
+    ///
+    /// The spare threads take their turns first, from the last one down. New clients are on the shards, where one that
+    /// has yet to send would otherwise be closed in place of those that have been idle for much longer.
+    pub(super) fn ease_crowding(&self, shard: u8) {
+        let (shell, excess) = (&self.shell, self.excess());
+        if shell.is_spare {
+            if self.close_resting(excess) < excess {
+                let next = Some(shell.number - 1).filter(|it| *it >= shell.shards);
+                self.moves.tell_crowding(next.unwrap_or(shard), shard);
+            }
+        } else if shard == shell.number {
+            self.close_on_shards();
+        } else {
+            // All other shards do this at once, each by its share.
+            let all = shell.connections_max.open().max(1);
+            self.close_resting((excess * self.open()).div_ceil(all));
+        }
+    }
+
+    /// Closes idle connections of this shard, and returns their number. If they are too few, the other shards help.
+    fn close_on_shards(&self) -> usize {
+        let (own, excess) = (self.shell.number, self.excess());
+        let displaced = self.close_resting(excess);
+        if displaced < excess {
+            let others = (0..self.shell.shards).filter(|it| *it != own);
+            others.for_each(|it| self.moves.tell_crowding(it, own));
+        }
+        displaced
     }
 
     /// The connections that the node has to close before it accepts further ones.

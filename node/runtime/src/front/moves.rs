@@ -34,8 +34,8 @@ type Inbox = (flume::Sender<Arrival>, flume::Receiver<Arrival>);
 
 enum Arrival {
     Connection(Box<Moving>),
-    /// A shard cannot accept a connection until idle ones are closed.
-    Crowding,
+    /// This shard cannot accept a connection until idle ones are closed.
+    Crowding(u8),
 }
 
 /// A connection between two threads.
@@ -103,12 +103,10 @@ impl Moves {
         }
     }
 
-    /// Asks the other threads that run to close idle connections.
-    pub(super) fn tell_crowding(&self, own: u8, running: u8) {
-        for thread in (0..running).filter(|it| *it != own) {
-            if self.inboxes.0[usize::from(thread)].0.is_empty() {
-                self.inboxes.send(thread, Arrival::Crowding);
-            }
+    /// Asks a thread to close idle connections, so that `shard` can accept new ones.
+    pub(super) fn tell_crowding(&self, thread: u8, shard: u8) {
+        if self.inboxes.0[usize::from(thread)].0.is_empty() {
+            self.inboxes.send(thread, Arrival::Crowding(shard));
         }
     }
 }
@@ -166,7 +164,7 @@ impl ApiConnections {
         {
             match arrival {
                 Arrival::Connection(moving) => self.adopt(*moving),
-                Arrival::Crowding => self.close_own_part(),
+                Arrival::Crowding(shard) => self.ease_crowding(shard),
             }
         }
     }
