@@ -68,21 +68,19 @@ impl Sum {
         last_ms: 0,
     };
 
-    pub(super) fn of(records: impl Iterator<Item = Outline>, at_ms: u64) -> Self {
-        let mut sum = Self {
-            digest: 0,
-            first_ms: 0,
-            last_ms: u64::MAX,
-        };
-        for record in records {
-            if record.last_ms() < at_ms {
-                sum.first_ms = sum.first_ms.max(record.end_ms);
-            } else {
-                sum.digest = sum.digest.wrapping_add(record.digest());
-                sum.last_ms = sum.last_ms.min(record.last_ms());
-            }
+    pub(super) const EMPTY: Self = Self {
+        digest: 0,
+        first_ms: 0,
+        last_ms: u64::MAX,
+    };
+
+    pub(super) fn add(&mut self, record: &Outline, at_ms: u64) {
+        if record.last_ms() < at_ms {
+            self.first_ms = self.first_ms.max(record.end_ms);
+        } else {
+            self.digest = self.digest.wrapping_add(record.digest());
+            self.last_ms = self.last_ms.min(record.last_ms());
         }
-        sum
     }
 
     pub(super) fn holds_at(&self, at_ms: u64) -> bool {

@@ -36,7 +36,11 @@ impl<const AT: usize, const ARE_QUEUES: bool> Lists<AT, ARE_QUEUES> {
     }
 
     pub(crate) fn iter(&self, slab: &Slab, list: usize) -> impl Iterator<Item = Handle> {
-        std::iter::successors(self.first(list), |at| handle(slab.slot(*at).links(AT).1))
+        std::iter::successors(self.first(list), |at| Self::next(slab, *at))
+    }
+
+    pub(crate) fn next(slab: &Slab, at: Handle) -> Option<Handle> {
+        handle(slab.slot(at).links(AT).1)
     }
 
     /// Removes a record from its list. Returns the list's number if the list is empty now.

@@ -154,16 +154,40 @@ impl Slots {
         if let Some(leaves) = self.leaves(slot) {
             return self.digest_leaves(slab, leaves, range, at_ms);
         }
-        let sum = || self.sum(slab, index(slot), range, at_ms);
         if range != (None, None) || self.len(slot) < CACHED_RECORDS_MIN {
-            return sum().digest;
+            return self.sum(slab, index(slot), range, at_ms).digest;
         }
         let unknown = || vec![Cell::new(Sum::UNKNOWN); usize::from(SLOTS)];
-        let cached = &self.sums.get_or_init(unknown)[index(slot)];
-        if !cached.get().holds_at(at_ms) {
-            cached.set(sum());
+        let sums = self.sums.get_or_init(unknown);
+        if !sums[index(slot)].get().holds_at(at_ms) {
+            self.renew_sums(slab, sums, index(slot), at_ms);
         }
-        cached.get().digest
+        sums[index(slot)].get().digest
+    }
+
+    /// Caches the sums of a small slot and of a few neighbours, which are claimed and compared together with it. A list
+    /// waits for the memory at each record, so several lists in turns take hardly longer than one.
+    fn renew_sums(&self, slab: &Slab, sums: &[Cell<Sum>], wanted: usize, at_ms: u64) {
+        let block = wanted / BLOCK_SLOTS * BLOCK_SLOTS;
+        let is_due = |list: &usize| {
+            let is_cached = (CACHED_RECORDS_MIN..=self.list_max).contains(&self.lens[*list].into());
+            is_cached && !sums[*list].get().holds_at(at_ms)
+        };
+        let lists = (wanted..block + BLOCK_SLOTS).chain(block..wanted);
+        let begin = |list| (list, self.lists.first(list), Sum::EMPTY);
+        let mut walks = Vec::from_iter(lists.filter(is_due).take(WALKS_MAX).map(begin));
+        while !walks.is_empty() {
+            walks.retain_mut(|(list, next, sum)| {
+                let Some(at) = *next else {
+                    sums[*list].set(*sum);
+                    return false;
+                };
+                sum.add(&Outline::of(slab.slot(at)), at_ms);
+                *next = Lists::<SLOT_LINKS>::next(slab, at);
+                next.inspect(|it| slab.slot(*it).prefetch());
+                true
+            });
+        }
     }
 
     /// Ended records are left out of all leaves or of none, because two hosts with equal
@@ -190,7 +214,11 @@ impl Slots {
     fn sum(&self, slab: &Slab, list: usize, range: KeyRange, at_ms: u64) -> Sum {
         let handles = self.lists.iter(slab, list);
         let records = handles.map(|handle| Outline::of(slab.slot(handle)));
-        Sum::of(records.filter(|it| contains(range, it.key)), at_ms)
+        let mut sum = Sum::EMPTY;
+        for record in records.filter(|it| contains(range, it.key)) {
+            sum.add(&record, at_ms);
+        }
+        sum
     }
 
     /// Makes two leaves of a list whose range begins after `after`.
@@ -245,6 +273,10 @@ const WALKED_LEAVES_MAX: usize = 16;
 
 /// The digest of fewer records is not worth a cache.
 const CACHED_RECORDS_MIN: usize = 3;
+
+/// Up to so many slots of a block of neighbours get their digests together.
+const WALKS_MAX: usize = 8;
+const BLOCK_SLOTS: usize = 128;
 
 const LARGE: u16 = u16::MAX;
 
