@@ -868,6 +868,9 @@ impl SlotState {
             self.leadership.found(founding.unwrap_or_default(), cx);
             self.repair.reset();
             open_stream(start_stamp, cx);
+            // A founder has all records. Its next step would note that, but with ranks a claim comes first. That claim
+            // would ask each host that joins meanwhile, for all slots and without credit.
+            self.follower.is_live |= founding.is_some() && self.leadership.is_leading();
         }
         // The claim has begun without a term, so it has to begin again.
         if self.leadership.is_claiming() {

@@ -14,6 +14,8 @@ pub(crate) struct Pace {
     /// The most steps of a portion while the shard has clients.
     steps_max: usize,
     portion: Portion,
+    /// The delay of the next portion, which adds to its pause.
+    delay: Duration,
     /// Until when the shard counts as having clients.
     busy_until: Duration,
     /// Whether all background work waits, because the ring is still forming.
@@ -61,7 +63,11 @@ impl Pace {
 
     /// A portion that was `due` begins. If it is very late, the shard has stood still. Its timers run before it reads
     /// the waiting requests, so it would otherwise count as idle.
+    ///
+    /// The pauses of a shard that is short of processor time pass while it waits for the processor. It would spend all
+    /// its time on portions, and answer no ping. So a late portion gets a longer pause.
     pub(crate) fn note_delay(&mut self, due: Duration, now: Duration) {
+        self.delay = now.saturating_sub(due + USUAL_DELAY).min(DELAY_MAX);
         if self.has_clients(due) && now > due + BUSY_TIME {
             self.note_absence(now);
         }
@@ -132,7 +138,7 @@ impl Pace {
     fn prolong(&mut self, pause: Duration, now: Duration) -> &mut Portion {
         if self.portion.ends_at <= now {
             self.portion = Portion {
-                ends_at: now,
+                ends_at: now + std::mem::take(&mut self.delay),
                 ..Portion::default()
             };
         }
@@ -154,6 +160,10 @@ const STEP_PAUSE: Duration = Duration::from_micros(25);
 const EXCHANGE_PAUSE: Duration = Duration::from_micros(100);
 const TAKEOVER_PAUSE: Duration = Duration::from_micros(350);
 const FAILOVER_PAUSE: Duration = Duration::from_micros(800);
+/// Portions are this late on a healthy host too.
+const USUAL_DELAY: Duration = Duration::from_millis(10);
+const DELAY_MAX: Duration = Duration::from_millis(100);
+
 /// A shard has clients for so long after a request.
 const BUSY_TIME: Duration = Duration::from_millis(500);
 /// After an absence, the ring sends requests to a host again within this time.
@@ -189,6 +199,17 @@ mod tests {
         );
         assert_eq!(portion(pace, takeover, ms(201)).0, 0);
         assert_eq!(portion(pace, takeover, ms(700)).0, 256);
+    }
+
+    #[test]
+    fn a_late_portion_gets_a_longer_pause() {
+        let (pace, ms) = (&mut Pace::new(16_384), Duration::from_millis);
+        for (second, late_ms, added_ms) in [(1, 2, 0), (2, 50, 40), (3, 400, 100), (4, 0, 0)] {
+            let now = ms(second * 1_000 + late_ms);
+            pace.note_delay(ms(second * 1_000), now);
+            let pause = IDLE_STEP_PAUSE * 256 + ms(added_ms);
+            assert_eq!(portion(pace, None, now), (256, pause));
+        }
     }
 
     #[test]
