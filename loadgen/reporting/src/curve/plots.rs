@@ -90,8 +90,7 @@ impl Plots<'_> {
         let paper = Vec::from_iter(paper.map(|(ends, share)| (*ends, share * 100.0)));
         let inconsistent = shares("inconsistent lookups", Point::inconsistent_share);
         let mut caption =
-            "A failed request had no answer in time. A bad lookup had no answer, or still named a \
-                           wrong owner after a second of repeats."
+            "A failed request had no answer in time. A bad lookup had no answer, or named a wrong owner."
                 .to_owned();
         if inconsistent.is_some() {
             caption +=
