@@ -284,14 +284,21 @@ impl ApiConnections {
         while limits.awaits_files() {
             time::sleep(ROOM_PAUSE).await;
         }
-        while self.excess() > 0 {
+        let mut passes = 0;
+        while let excess @ 1.. = self.excess() {
             let running = shell.look(Core::threads_running);
-            let displaced = if running > shell.shards {
-                self.moves.tell_crowding(running - 1, shell.number);
-                0
+            // New clients are on the shards. One that has yet to send must not be closed in place of those that have
+            // been idle on spare threads for much longer, unless those threads do not react.
+            let displaced = if running > shell.shards && passes < SPARE_PASSES_MAX {
+                let displaced = self.close_resting(excess, REST_MIN);
+                if displaced < excess {
+                    self.moves.tell_crowding(running - 1, shell.number);
+                }
+                displaced
             } else {
                 self.close_on_shards()
             };
+            passes += 1;
             shell.warn("connections", |left_out| {
                 tracing::warn!(
                     max = limits.api,
@@ -310,13 +317,11 @@ impl ApiConnections {
     }
 
     /// Closes idle connections for a shard that has no room for new ones.
-    ///
-    /// The spare threads take their turns first, from the last one down. New clients are on the shards, where one that
-    /// has yet to send would otherwise be closed in place of those that have been idle for much longer.
+    /// The spare threads take their turns from the last one down, and then that shard.
     pub(super) fn ease_crowding(&self, shard: u8) {
         let (shell, excess) = (&self.shell, self.excess());
         if shell.is_spare {
-            if self.close_resting(excess) < excess {
+            if self.close_resting(excess, REST_MIN) < excess {
                 let next = Some(shell.number - 1).filter(|it| *it >= shell.shards);
                 self.moves.tell_crowding(next.unwrap_or(shard), shard);
             }
@@ -325,14 +330,14 @@ impl ApiConnections {
         } else {
             // All other shards do this at once, each by its share.
             let all = shell.connections_max.open().max(1);
-            self.close_resting((excess * self.open()).div_ceil(all));
+            self.close_resting((excess * self.open()).div_ceil(all), Duration::ZERO);
         }
     }
 
     /// Closes idle connections of this shard, and returns their number. If they are too few, the other shards help.
     fn close_on_shards(&self) -> usize {
         let (own, excess) = (self.shell.number, self.excess());
-        let displaced = self.close_resting(excess);
+        let displaced = self.close_resting(excess, Duration::ZERO);
         if displaced < excess {
             let others = (0..self.shell.shards).filter(|it| *it != own);
             others.for_each(|it| self.moves.tell_crowding(it, own));
@@ -346,10 +351,11 @@ impl ApiConnections {
         (limits.open() + limits.accepted_at_once()).saturating_sub(limits.api)
     }
 
-    /// Closes up to `count` idle connections, and returns their number.
-    fn close_resting(&self, count: usize) -> usize {
+    /// Closes up to `count` connections that have been idle for at least `rest`, and returns their number.
+    fn close_resting(&self, count: usize, rest: Duration) -> usize {
         let now = self.shell.now().mono;
-        let displace = |_: &usize| self.displace(now, &|it| !it.awaits_memory.get());
+        let is_meant = |it: &ApiConnection| !it.awaits_memory.get() && it.moved.get() + rest <= now;
+        let displace = |_: &usize| self.displace(now, &is_meant);
         (0..count).take_while(displace).count()
     }
 
@@ -523,6 +529,9 @@ const WINDOWS_MAX: usize = 64;
 
 /// Pause between two searches for idle connections, while there is no room for another connection.
 const ROOM_PAUSE: Duration = Duration::from_millis(20);
+
+/// A shard waits for the spare threads to make room for at most so many of these pauses.
+const SPARE_PASSES_MAX: usize = 10;
 
 /// Connections in a group that is searched for an idle one.
 const LOOKS_MAX: usize = 16;
