@@ -870,7 +870,7 @@ impl SlotState {
             open_stream(start_stamp, cx);
             // A founder has all records. Its next step would note that, but with ranks a claim comes first. That claim
             // would ask each host that joins meanwhile, for all slots and without credit.
-            self.follower.is_live |= founding.is_some() && self.leadership.is_leading();
+            self.follower.is_live |= founding.is_some() && self.leadership.is_known();
         }
         // The claim has begun without a term, so it has to begin again.
         if self.leadership.is_claiming() {

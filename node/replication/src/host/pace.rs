@@ -120,6 +120,7 @@ impl Pace {
 
     /// No work is left. The pause only protects clients, so it ends here if the shard has none.
     pub(crate) fn note_done(&mut self, now: Duration) {
+        self.delay = Duration::ZERO;
         if !self.has_clients(now) {
             self.portion = Portion::default();
         }

@@ -175,7 +175,13 @@ impl Slots {
         };
         let lists = (wanted..block + BLOCK_SLOTS).chain(block..wanted);
         let begin = |list| (list, self.lists.first(list), Sum::EMPTY);
-        let mut walks = Vec::from_iter(lists.filter(is_due).take(WALKS_MAX).map(begin));
+        // Together they have no more records than one long list, so that a turn stays short.
+        let mut records = 0;
+        let lists = lists.filter(is_due).take(WALKS_MAX).take_while(|list| {
+            records += usize::from(self.lens[*list]);
+            records <= self.list_max
+        });
+        let mut walks = Vec::from_iter(lists.map(begin));
         while !walks.is_empty() {
             walks.retain_mut(|(list, next, sum)| {
                 let Some(at) = *next else {
