@@ -28,8 +28,12 @@ impl Curve {
     /// The head, and then a row for each value and mode.
     pub(super) fn rows(&self, values: &[Rounds]) -> Vec<Vec<String>> {
         let rows = values.iter().flat_map(|rounds| {
-            let lines = rounds.first().lines.iter();
-            lines.map(move |line| self.row(rounds, line.mode.as_deref()))
+            // A round that has failed may lack modes, or have no figures at all.
+            let fullest = rounds.0.iter().max_by_key(|it| it.lines.len());
+            let lines = fullest.into_iter().flat_map(|it| &it.lines);
+            let mut modes = Vec::from_iter(lines.map(|it| it.mode.as_deref()));
+            modes.resize(modes.len().max(1), None);
+            modes.into_iter().map(move |mode| self.row(rounds, mode))
         });
         grid(&Vec::from_iter(rows))
     }
