@@ -174,7 +174,7 @@ fn count_changes(hosts: usize, has_keys: bool, events: &[&str]) {
         // The most steps and messages, in thousands.
         let (steps_max, messages_max) = match (event, hosts) {
             ("found", 5) => (1_200, 15),
-            ("found", _) => (2_800, 140),
+            ("found", _) => (2_500, 120),
             ("restart", 5) => (530, 8),
             ("restart", _) => (1_100, 40),
             ("kill", _) => (85, 8),
@@ -192,7 +192,9 @@ fn count_changes(hosts: usize, has_keys: bool, events: &[&str]) {
         }
         // Only these events have clients. A host that is alone steps all its slots at once.
         let (steps_max, exchanges_max) = match event {
-            "kill" | "start" => (512, 64),
+            "kill" => (512, 64),
+            // A portion of each other host may reach the one that returns in the same turn.
+            "start" => (512 + 16 * (hosts as u64 - 5), 64),
             // Only the credit of its peers limits a host without clients.
             "staggered" => (40_000, 128 * (hosts as u64 - 1)),
             _ => (40_000, 512),
