@@ -68,7 +68,13 @@ fn idle_clients_of_spare_threads_make_room_for_new_ones() {
     };
     // The node has places for 64 clients.
     for _ in 0..10 {
-        let mut new = [(); 8].map(|()| Client::dial(plan.resp()));
+        // At the limit, the node may close a client that has sent nothing in its first 50 ms.
+        let mut new = [(); 8].map(|()| {
+            let mut client = Client::dial(plan.resp());
+            let reply = client.ask(&[&["PING"]]);
+            assert_eq!(reply.ok(), Some(Reply::Text("PONG".into())));
+            client
+        });
         deadline::until("the new clients are on spare threads", secs(60), || {
             for client in &mut new {
                 let reply = client.ask(&[&["PING"][..]; 200]);
