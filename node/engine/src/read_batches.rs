@@ -93,16 +93,13 @@ impl ReadBatches {
         Some((*ticket, self.waiting[self.place(*ticket)?].quorum))
     }
 
+    /// Adds a client's request to the read batch with this ticket, which begins if that is the next one.
     #[inline(always)]
-    pub(crate) fn set_last(&mut self, sequence: ReadQueue, ticket: u32) {
+    pub(crate) fn add_own(&mut self, batch: (u32, QuorumId), read: &Read<'_>, sequence: ReadQueue) {
+        let ticket = batch.0;
         self.sequences
             .entry(sequence.hash(), |it| it.0 == sequence, |it| it.0.hash())
             .insert((sequence, ticket));
-    }
-
-    /// Adds a client's request to the read batch with this ticket, which begins if that is the next one.
-    #[inline(always)]
-    pub(crate) fn add_own(&mut self, batch: (u32, QuorumId), read: &Read<'_>) {
         self.add(batch, read, || None);
     }
 

@@ -343,7 +343,7 @@ impl Core {
             return Taker::Elsewhere;
         }
         let mut way = self.way(source, terms, request, probe);
-        if is_new {
+        if is_new && self.may_batch(request, &way) {
             match self.batch_request(terms, request, &way) {
                 Batching::Joined => return Taker::Shard,
                 Batching::Passed => {}

@@ -38,29 +38,21 @@ pub(super) enum Batching {
 pub(super) type Share = Option<usize>;
 
 impl Core {
-    /// Lets a client's request wait for votes, if it would take this `way` to a shard of this node, and is a read or
-    /// follows one. Most writes and forwarded reads pass without a call.
+    /// Whether [`Core::batch_request`] may have anything to do. This spares most writes and forwarded reads the call.
     #[inline(always)]
+    pub(super) fn may_batch(&self, request: &Request<&[u8]>, way: &Way) -> bool {
+        !self.read_batches.is_empty()
+            || self.owner.needs_votes() && stays_on_node(way) && is_simple_read(request)
+    }
+
+    /// Lets a client's request wait for votes, if it would take this `way` to a shard of this node, and is a read or
+    /// follows one.
+    #[inline(never)]
     pub(super) fn batch_request(
         &mut self,
         terms: &Terms,
         request: &mut Request<&[u8]>,
         way: &Way,
-    ) -> Batching {
-        let needs_votes = self.owner.needs_votes() && stays_on_node(way) && is_simple_read(request);
-        if !needs_votes && self.read_batches.is_empty() {
-            return Batching::Passed;
-        }
-        self.batch_in_sequence(terms, request, way, needs_votes)
-    }
-
-    #[inline(never)]
-    fn batch_in_sequence(
-        &mut self,
-        terms: &Terms,
-        request: &mut Request<&[u8]>,
-        way: &Way,
-        needs_votes: bool,
     ) -> Batching {
         let Some(connection) = terms.asker.connection() else {
             return Batching::Passed;
@@ -70,7 +62,7 @@ impl Core {
             slot: request.slot(),
         };
         let earlier = self.read_batches.last_of(sequence);
-        if earlier.is_none() && !needs_votes {
+        if earlier.is_none() && !is_simple_read(request) {
             return Batching::Passed;
         }
         let may_wait = stays_on_node(way) && self.has_room(request.held_bytes());
@@ -96,10 +88,7 @@ impl Core {
             flags: 0,
             votes: &Votes::NONE,
         };
-        if earlier != Some(batch) {
-            self.read_batches.set_last(sequence, batch.0);
-        }
-        self.read_batches.add_own(batch, &read);
+        self.read_batches.add_own(batch, &read, sequence);
         Batching::Joined
     }
 
