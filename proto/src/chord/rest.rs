@@ -76,7 +76,9 @@ impl Chord {
 
     /// A watched virtual node may follow its siblings, which cannot watch their own host.
     fn may_rest(&self) -> bool {
-        self.has_rests() && self.successors.least_vnode_ahead() >= Some(SENTRIES)
+        let list = self.successors.peers();
+        let mut of_next_host = list.iter().take_while(|it| it.name() == list[0].name());
+        self.has_rests() && !list.is_empty() && of_next_host.all(|it| it.vnode() >= SENTRIES)
     }
 
     /// Without a detector, each member has to find dead neighbours by itself.

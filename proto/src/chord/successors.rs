@@ -17,8 +17,6 @@ pub(super) struct SuccessorList {
     len_max: usize,
     peers: Vec<Peer>,
     further: Vec<Peer>,
-    /// It follows from `peers`. The timers of all members ask for it after each input of the ring.
-    least_vnode_ahead: Option<u16>,
     /// The number of other hosts that `peers` and `further` should name together.
     pub(super) hosts_wanted: usize,
 }
@@ -30,7 +28,6 @@ impl SuccessorList {
             len_max,
             peers: Vec::new(),
             further: Vec::new(),
-            least_vnode_ahead: None,
             hosts_wanted: len_max,
         }
     }
@@ -53,11 +50,6 @@ impl SuccessorList {
 
     pub(super) fn head(&self) -> Option<&Peer> {
         self.peers.first()
-    }
-
-    /// The least index among the head and the members of its host that directly follow it.
-    pub(super) const fn least_vnode_ahead(&self) -> Option<u16> {
-        self.least_vnode_ahead
     }
 
     pub(super) fn last(&self) -> Option<&Peer> {
@@ -94,7 +86,6 @@ impl SuccessorList {
         if !is_same {
             self.peers = peers.iter().copied().cloned().collect();
             self.further = further.into_iter().cloned().collect();
-            self.note_head();
         }
         !is_same
     }
@@ -109,7 +100,6 @@ impl SuccessorList {
         let nearest = known.min_by_key(|peer| self.me.id().distance_to(&peer.id()));
         self.peers.extend(nearest.cloned());
         self.further.retain(|peer| !self.peers.contains(peer));
-        self.note_head();
         !self.peers.is_empty()
     }
 
@@ -127,16 +117,7 @@ impl SuccessorList {
         let before = self.with_further().count();
         self.peers.retain(&keep);
         self.further.retain(&keep);
-        self.note_head();
         self.with_further().count() != before
-    }
-
-    fn note_head(&mut self) {
-        let of_host = self
-            .peers
-            .chunk_by(|one, next| one.name() == next.name())
-            .next();
-        self.least_vnode_ahead = of_host.and_then(|it| it.iter().map(Peer::vnode).min());
     }
 }
 
