@@ -30,7 +30,7 @@ pub(crate) struct Keygen {
 impl Keygen {
     pub(crate) fn run(&self) -> Result<Exit, Failure> {
         let (text, public) = if self.disk {
-            (hex::encode(random::<32>()?) + "\n", None)
+            (disk_key()?, None)
         } else {
             let (secret, public) = if self.sign {
                 signing::generate()?
@@ -58,6 +58,11 @@ impl Keygen {
             serde_json::json!({ "public": public }),
         )
     }
+}
+
+/// The text of a file for `encryption_key_file`.
+pub(crate) fn disk_key() -> Result<String, Failure> {
+    Ok(hex::encode(random::<32>()?) + "\n")
 }
 
 pub(crate) fn random<const N: usize>() -> Result<[u8; N], Failure> {

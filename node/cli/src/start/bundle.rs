@@ -6,9 +6,10 @@ use std::path::Path;
 use std::{fs, io};
 
 use files::ca::{CA_CERT_FILE, CERT_FILE, KEY_FILE};
-use files::config::Config;
+use files::config::{Config, edit, keys};
 use files::exit::Exit;
 use files::whole_file;
+use proto::id::Id;
 use proto::identity;
 
 use crate::failure::Failure;
@@ -26,10 +27,42 @@ pub(crate) const FILES: [&str; 5] = [
     CA_CERT_FILE,
     PASSWORD_FILE,
 ];
+pub(crate) const EXPECT: &str = "bootstrap_expect";
+pub(crate) const DISK_KEY: &str = "encryption_key_file";
+pub(crate) const PREVIOUS_DISK_KEY: &str = "encryption_previous_key_file";
 
 /// The configuration as the service sees it, without the variables of this process.
 pub(crate) fn config(dir: &Path) -> Result<Config, Failure> {
     Ok(Config::load(Some(&dir.join(CONFIG_FILE)), [], &[])?)
+}
+
+/// The keys and values that the text of a configuration sets.
+pub(crate) fn settings(text: &str) -> impl Iterator<Item = (&'static str, &str)> {
+    let keys = keys::KEYS.iter();
+    keys.filter_map(|key| Some((key.name, edit::value(text, key.name)?)))
+}
+
+/// The files of a bundle beside [`FILES`]: the disk keys that its configuration names without a folder.
+pub(crate) fn disk_keys(text: &str) -> impl Iterator<Item = &str> {
+    let keys = [DISK_KEY, PREVIOUS_DISK_KEY].into_iter();
+    keys.filter_map(|key| disk_key(text, key))
+}
+
+pub(crate) fn disk_key<'a>(text: &'a str, key: &str) -> Option<&'a str> {
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
+    // A longer value may be the key itself, which no message may show.
+    edit::value(text, key).filter(|name| {
+        name.starts_with(|it: char| it.is_ascii_alphanumeric())
+            && name.chars().all(is_plain)
+            && name.len() < 32
+            && !name.eq_ignore_ascii_case("none")
+            && !FILES.contains(name)
+    })
+}
+
+/// A short digest, which tells texts apart without showing them.
+pub(crate) fn digest(text: &str) -> String {
+    format!("{:016x}", Id::digest(&[text.as_bytes()]).high())
 }
 
 /// The settings that all hosts must change together, because nodes that differ in one refuse each

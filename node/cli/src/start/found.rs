@@ -10,7 +10,7 @@ use crate::print;
 /// Let a waiting node without data found a new, empty ring
 ///
 /// Run it on one host, and only if no host has data of this ring any more. If such a host returns,
-/// the new ring's writes replace its values. The other waiting nodes join by themselves.
+/// the two rings refuse each other, or merge with `minority = serve`. The other waiting nodes join by themselves.
 ///
 /// It also lets a founder serve alone if the hosts that have voted for it never join.
 #[derive(Args, Debug)]

@@ -3,8 +3,10 @@
 mod change;
 pub(super) mod choices;
 mod folder;
+mod history;
 mod passwords;
 mod plan;
+mod rebuild;
 mod report;
 mod urls;
 
@@ -21,9 +23,11 @@ use proto::peer::NodeName;
 
 use self::change::{Change, Draft, Mode};
 pub(super) use self::folder::Folder;
+pub(super) use self::history::{History, Version};
 use self::passwords::Passwords;
 use self::plan::{Plan, Settings};
 use self::report::Report;
+pub(super) use self::report::quoted;
 pub(super) use self::urls::Urls;
 use super::bundle::{self, PASSWORD_FILE};
 use super::serve;
@@ -35,7 +39,7 @@ use crate::failure::Failure;
 /// `chordite deploy` then installs the bundles. Later runs keep all keys and your changes to
 /// node.ini, give all bundles the present ca/ca.pem and password, and name those to install again.
 #[derive(Args, Debug)]
-#[command(group(ArgGroup::new("all_bundles").multiple(true).conflicts_with_all(["hosts", "add", "remove", "cache"])))]
+#[command(group(ArgGroup::new("all_bundles").multiple(true).conflicts_with_all(["hosts", "add", "remove", "cache", "from_hosts"])))]
 pub(crate) struct Init {
     /// The names or addresses under which peers and clients reach the hosts
     #[arg(value_name = "HOST[:PORT]", required_unless_present = "all_bundles", value_parser = parse_host, value_delimiter = ',')]
@@ -46,6 +50,12 @@ pub(crate) struct Init {
     /// Take hosts out of all bundles. `chordite deploy` then retires them, or forgets dead ones
     #[arg(long, conflicts_with_all = ["add", "cache", "set", "san", "days", "zone"])]
     remove: bool,
+    /// Rebuild a lost folder from the named hosts, over ssh. It gets a new authority, and trusts the old one too
+    #[arg(long, conflicts_with_all = ["add", "remove", "cache", "ring", "set", "san", "days", "zone"])]
+    from_hosts: bool,
+    /// With --from-hosts: log in as this user [default: as ssh is configured]
+    #[arg(long, value_name = "NAME", requires = "from_hosts")]
+    user: Option<String>,
     /// Bring all bundles of an existing ring up to date, and apply --set, --san and --zone to them
     #[arg(long, group = "all_bundles")]
     update: bool,
@@ -96,6 +106,10 @@ impl Init {
     pub(crate) fn run(&self) -> Result<Exit, Failure> {
         let folder = Folder(&self.dir);
         let _lock = folder.lock()?;
+        if self.from_hosts {
+            self.check_hosts(Mode::Create, &[])?;
+            rebuild::run(folder, &self.hosts, self.user.as_deref())?;
+        }
         let change = self.change(folder)?;
         let drafts = change.drafts()?;
         if drafts.is_empty() {
@@ -123,6 +137,7 @@ impl Init {
             changed,
             needs_stop,
             needs_upgrade,
+            is_rebuilt: self.from_hosts,
             has_commands: !self.no_commands,
             shows_password: self.show_password || self.json,
         }
@@ -147,7 +162,9 @@ impl Init {
             return Err(self.refusal("has a ring with another name: choose another --dir"));
         }
         let known = folder.hosts(&plan)?;
-        self.check_hosts(mode, &known)?;
+        if !self.from_hosts {
+            self.check_hosts(mode, &known)?;
+        }
         if mode == Mode::Repeat && !plan.covers(&settings, &san) {
             return Err(self.refusal(
                 "has a ring with other flags: change them with --update, or choose another --dir",
@@ -158,7 +175,10 @@ impl Init {
         if mode != Mode::Add {
             plan = extended;
         }
-        let named = if self.remove { &[] } else { &self.hosts[..] };
+        let named = match self.remove || self.from_hosts {
+            true => &[],
+            false => &self.hosts[..],
+        };
         let (mut hosts, mut gone) = (Vec::new(), Vec::new());
         for name in known
             .iter()
@@ -193,7 +213,7 @@ impl Init {
             (self.add, Mode::Add),
             (self.remove, Mode::Remove),
             (
-                self.update || self.new_password || self.drop_old_password,
+                self.update || self.new_password || self.drop_old_password || self.from_hosts,
                 Mode::Update,
             ),
         ];
@@ -287,8 +307,15 @@ impl Init {
         change: &Change<'_>,
         drafts: &'a [Draft],
     ) -> Result<Vec<&'a NodeName>, Failure> {
-        let authority = change.folder.authority();
+        let (folder, authority) = (change.folder, change.folder.authority());
+        // Compose repeats the first command at every start, which must change nothing.
+        let note_version = || match change.mode {
+            Mode::Repeat => Ok(()),
+            _ => History::read(folder)?.write(folder),
+        };
         folder::create(&self.dir)?;
+        // The hosts may have the bundles as they are now, without a record that says so.
+        note_version()?;
         if change.mode == Mode::Create && !authority.join(ca::CA_CERT_FILE).exists() {
             ca::init(&authority)?;
         }
@@ -302,12 +329,13 @@ impl Init {
         }
         // These steps come last, so that the same command finishes an interrupted run.
         if change.mode != Mode::Repeat {
-            change.folder.write_plan(&change.plan)?;
+            folder.write_plan(&change.plan)?;
         }
         for name in self.hosts.iter().filter(|_| self.remove) {
-            change.folder.remove(name)?;
+            folder.remove(name)?;
         }
         change.passwords.forget_dropped(&self.dir)?;
+        note_version()?;
         Ok(changed)
     }
 
@@ -316,7 +344,7 @@ impl Init {
     }
 }
 
-fn parse_host(text: &str) -> Result<NodeName, String> {
+pub(super) fn parse_host(text: &str) -> Result<NodeName, String> {
     let name = address::parse(&match text {
         _ if text.parse::<Ipv6Addr>().is_ok() => format!("[{text}]:{PORT}"),
         _ if text.ends_with(']') || !text.contains(':') => format!("{text}:{PORT}"),

@@ -14,10 +14,11 @@ use files::ca::{CA_CERT_FILE, CERT_FILE, KEY_FILE, Keep};
 use files::config::Config;
 use files::exit::Exit;
 use files::trust::Identity;
-use files::whole_file::{PRIVATE, PUBLIC};
+use files::whole_file::{self, PRIVATE, PUBLIC};
 use proto::tls;
 
 use self::outside::Outside;
+pub(super) use self::service::check_systemd;
 use super::bundle::{self, CONFIG_FILE, FILES, INSTALLED, PASSWORD_FILE, unwritable};
 use crate::admin::AdminArgs;
 use crate::failure::Failure;
@@ -29,7 +30,7 @@ use crate::{address, print};
 ///
 /// Without the package it also installs this program, its user and its unit. Another run applies a
 /// changed bundle to the running node, or says that it needs a restart. It never replaces the host's
-/// key, and undoes no revocation. The service gets access to all files that the configuration names.
+/// keys, and undoes no revocation. The service gets access to all files that the configuration names.
 #[derive(Args, Debug)]
 pub(crate) struct Install {
     /// This host's folder from `chordite init`
@@ -112,6 +113,8 @@ impl Install {
                 "systemd does not run here: start the node with `chordite serve -c {name}/{CONFIG_FILE}`"
             )));
         }
+        check_systemd(&service::run("systemctl", &["--version"]).unwrap_or_default())?;
+        self.missing_disk_keys()?;
         let key_of = |dir: &Path| {
             bundle::read(&dir.join(KEY_FILE)).map(|pem| tls::public_key(pem.as_bytes()))
         };
@@ -134,6 +137,25 @@ impl Install {
         Ok((config, outside))
     }
 
+    /// The disk keys of the bundle that the host lacks. Its own may be the only way to its data.
+    fn missing_disk_keys(&self) -> Result<Vec<(PathBuf, Vec<u8>)>, Failure> {
+        let mut missing = Vec::new();
+        for name in bundle::disk_keys(&bundle::read(&self.bundle.join(CONFIG_FILE))?) {
+            let (from, to) = (self.bundle.join(name), Path::new(INSTALLED).join(name));
+            let key = |file| data::keys::read("the disk key", file);
+            let new = key(&from)?;
+            if !to.exists() {
+                missing.push((to, input::bytes(&from).map_err(unwritable(&from))?));
+            } else if key(&to)? != new {
+                return Err(Failure::usage(format!(
+                    "{} is another key than that of the bundle: copy it into the bundle, or give a new key a new name",
+                    to.display()
+                )));
+            }
+        }
+        Ok(missing)
+    }
+
     fn copy(&self, config: &Config) -> Result<(), Failure> {
         let to = Path::new(INSTALLED);
         // The folder keeps the hashes of passwords from other users.
@@ -141,6 +163,9 @@ impl Install {
             .and_then(|()| fs::set_permissions(to, Permissions::from_mode(0o750)))
             .map_err(unwritable(to))?;
         service::run("chown", &["root:chordite", INSTALLED])?;
+        for (file, key) in self.missing_disk_keys()? {
+            whole_file::create(&file, &key, PRIVATE).map_err(unwritable(&file))?;
+        }
         let may_stay = Identity::of_node(&Config {
             hostcert: to.join(CERT_FILE),
             ..config.clone()

@@ -97,7 +97,7 @@ impl Reports {
     }
 
     /// A line for each host that is down, and for each warning.
-    pub(super) fn warnings(&self, members: &[RingMember]) -> String {
+    pub(crate) fn warnings(&self, members: &[RingMember]) -> String {
         let down = self.down(members).into_iter().map(|host| self.advise(host));
         let others = self
             .0

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use files::ca::KEY_FILE;
 use proto::peer::NodeName;
+use proto::slot::SLOTS;
 
 use super::ssh::Session;
 use crate::failure::Failure;
@@ -12,6 +14,11 @@ use crate::inspect::ring;
 pub(super) struct Facts(BTreeMap<String, String>);
 
 impl Facts {
+    pub(super) fn ask(host: &str, session: &mut Session) -> Result<Self, Failure> {
+        let reply = session.ask(&["facts"])?;
+        Ok(Self::parse(&reply.or_fail(host, "cannot look at it")?))
+    }
+
     pub(super) fn parse(reply: &str) -> Self {
         let fact = |line: &str| {
             let (name, value) = line.split_once(' ').unwrap_or((line, ""));
@@ -27,6 +34,11 @@ impl Facts {
     /// The value without its last line ends.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(|it| it.trim_end())
+    }
+
+    /// Whether the host has never been in a ring, as far as its files tell.
+    pub(super) fn is_new(&self) -> bool {
+        !self.has(KEY_FILE) || self.has("is_new")
     }
 
     /// The version and the revision of a program, as in `0.4.0 (2bee55f5)`.
@@ -47,6 +59,10 @@ pub(super) struct View {
     pub(super) members: BTreeSet<NodeName>,
     /// The hosts that are down, or do not answer as members.
     pub(super) missing: BTreeSet<NodeName>,
+    /// Whether the members serve every slot.
+    pub(super) serves_all: bool,
+    /// The warnings of `chordite ring`.
+    pub(super) warnings: String,
 }
 
 impl View {
@@ -63,11 +79,20 @@ impl View {
         let inside = members.iter().filter(|it| ring::is_inside(it));
         let silent = members.iter().filter(|it| it.phase == "unreachable");
         let missing = silent.map(|it| &it.node).chain(reports.down(&members));
+        let hosts = members
+            .iter()
+            .filter_map(|it| Some((&it.node, it.host.as_ref()?)));
+        let hosts = BTreeMap::from_iter(hosts);
+        let served = hosts.values().map(|it| it.slots_served);
+        let serves_all = served.fold(0, u64::saturating_add) >= SLOTS.into();
+        let warnings = reports.warnings(&members);
         let members = BTreeSet::from_iter(inside.filter_map(|it| name(&it.node)));
         let missing = missing.filter_map(name).filter(|it| !members.contains(it));
         Some(Self {
             missing: missing.collect(),
             members,
+            serves_all,
+            warnings,
         })
     }
 
@@ -79,6 +104,8 @@ impl View {
         for view in views.iter().filter(|it| Some(it.members.len()) == most) {
             ring.members.extend(view.members.iter().cloned());
             ring.missing.extend(view.missing.iter().cloned());
+            ring.serves_all |= view.serves_all;
+            ring.warnings.clone_from(&view.warnings);
         }
         ring.missing.retain(|it| !ring.members.contains(it));
         ring
@@ -105,6 +132,7 @@ pub(super) mod tests {
         View {
             members: members.chars().map(name).collect(),
             missing: missing.chars().map(name).collect(),
+            ..View::default()
         }
     }
 

@@ -5,6 +5,9 @@
 # systemd's tools and commands of 0.4.0. An action runs to its end even if the connection is lost, and
 # fails with one of Chordite's exit codes.
 
+# A line before this script names the run, and gives the seconds of its --wait.
+: "${holder:?}" "${patience:?}"
+
 PATH=$PATH:/usr/local/bin:/usr/sbin:/sbin
 umask 022
 cd / || exit
@@ -76,10 +79,13 @@ installed_deb() {
 
 do_facts() {
   fact has_systemd test -d /run/systemd/system
+  fact systemd systemctl --version
+  fact has_sudo test -n "${SUDO_USER-}"
   fact has_deb has_deb
   fact deb installed_deb
   fact has_program test -e "$(program)"
   fact version "$(program)" --version
+  fact program digest "$(program)"
   fact runs pid
   fact is_outdated is_outdated
   fact is_enabled systemctl is-enabled chordite.service
@@ -87,9 +93,40 @@ do_facts() {
   fact is_leaving test -e "$state/leaving-$(pid)"
   fact is_new test -e $state/new
   fact is_upgrade_due test -e $upgrade_due
-  for file in node.ini key.pem cert.pem ca.pem password; do
+  for file in node.ini key.pem cert.pem ca.pem password deployed.json; do
     fact $file cat /etc/chordite/$file
   done
+}
+
+has_open() {
+  find -L "/proc/$(pid)/fd" -maxdepth 1 -samefile "$1" | grep .
+}
+
+# Tells about the folder that a value of `data_dir` means to the service.
+do_folder() {
+  dir=$(printf %b "$1")
+  case $dir in
+    /*) ;;
+    *) if [ -e "/etc/chordite/$dir" ]; then dir=/etc/chordite/$dir; else dir=/var/lib/chordite/$dir; fi ;;
+  esac
+  fact id stat --dereference --format=%d:%i "$dir"
+  fact has_data test -e "$dir/manifest.json"
+  fact is_in_use has_open "$dir/lock"
+}
+
+do_exists() {
+  [ -e "$(printf %b "$1")" ]
+}
+
+# Prints an installed file in hexadecimal.
+do_read() {
+  od -An -v -tx1 "/etc/chordite/$1" || return 2
+}
+
+do_record() {
+  to=/etc/chordite/deployed.json
+  [ -d /etc/chordite ] || mkdir -m 750 /etc/chordite || return 6
+  install -m 600 $bundle/deployed.json $to.partial && sync $to.partial && mv -f $to.partial $to && sync /etc/chordite || return 6
 }
 
 # Takes the kind of a file, its name and its size. It reads all bytes even if it cannot store them,
@@ -101,6 +138,20 @@ do_receive() {
   [ "$(wc -c <"$file")" -eq "$3" ] || return 6
 }
 
+# Lets dpkg install the deb's control file in a copy of its database. On the host itself, it would
+# replace the program before it finds an unmet dependency.
+try_deb() {
+  trial=$staged/trial
+  mkdir -p $trial/deb/DEBIAN $trial/root $trial/database/info $trial/database/updates &&
+    dpkg-deb --field $staged/deb >$trial/deb/DEBIAN/control &&
+    dpkg-deb --build $trial/deb $trial/control.deb >/dev/null &&
+    find /var/lib/dpkg -maxdepth 1 \( -name status -o -name arch \) -exec cp {} $trial/database \; || return
+  said=$(LC_ALL=C dpkg --admindir=$trial/database --instdir=$trial/root --log=/dev/null --no-triggers \
+    --force-confold -i $trial/control.deb 2>&1) && return
+  printf '%s\n' "$said" | grep -v -e '^dpkg: warning' -e '^(Reading' -e '^Selecting' -e '^Preparing' -e '^Unpacking'
+  return 1
+}
+
 # Unpacks the received package beside the installed one, and tells about its program.
 do_unpack() {
   mkdir -p $staged/tree || return 6
@@ -109,8 +160,9 @@ do_unpack() {
       own=$(dpkg --print-architecture 2>/dev/null) || { echo 'the host has no dpkg'; return 2; }
       made_for=$(dpkg-deb --field $staged/deb Architecture) || return 2
       [ "$made_for" = "$own" ] || { echo "it is for $made_for, and the host is $own"; return 2; }
-      dpkg-deb --extract $staged/deb $staged/tree || return 2
+      try_deb && dpkg-deb --extract $staged/deb $staged/tree || return 2
       fact deb dpkg-deb --show --showformat "installed \${Version}" $staged/deb
+      fact is_older dpkg --compare-versions "$(dpkg-deb --field $staged/deb Version)" lt "$(installed_deb 2>/dev/null | cut -d ' ' -f 2)"
       ;;
     archive) tar -xzf $staged/archive --no-same-owner --strip-components=1 -C $staged/tree || return 2 ;;
     program) install -D $staged/program "$(staged_program)" && rm $staged/program || return 6 ;;
@@ -118,12 +170,13 @@ do_unpack() {
   [ -e "$(staged_program)" ] || { echo 'it does not contain the program chordite'; return 2; }
   "$(staged_program)" --version >/dev/null || { echo "it does not run on this $(uname -m) host"; return 2; }
   fact version "$(staged_program)" --version
-  fact is_installed test "$(digest "$(staged_program)")" = "$(digest "$(program)")"
+  fact program digest "$(staged_program)"
 }
 
 # Checks the received bundle with the program that is going to read it.
 do_check() {
   if [ -e "$(staged_program)" ]; then checker=$(staged_program); else checker=$(program); fi
+  [ ! -e $bundle/.new-key ] || export CHORDITE_ENCRYPTION_KEY_FILE=$bundle/.new-key
   "$checker" serve --check -c $bundle/node.ini
 }
 
@@ -151,16 +204,23 @@ do_amend() {
   cp -p $to $to.partial && cat $bundle/amended.ini >$to.partial && sync $to.partial && mv -f $to.partial $to || return 6
 }
 
+# It fails with 1 if another program holds the lock of dpkg.
+run_dpkg() {
+  said=$(DEBIAN_FRONTEND=noninteractive LC_ALL=C dpkg --force-confold "$@" 2>&1) && return
+  printf '%s\n' "$said" | grep 'locked by another process' && return 1
+  printf '%s\n' "$said"
+  return 7
+}
+
 do_install_deb() {
-  export DEBIAN_FRONTEND=noninteractive
   if [ -e $own_unit ] && [ -e /usr/local/bin/chordite ]; then
     # The deb takes over from an archive. Its files come first, so that the host never lacks a program.
-    dpkg --force-confold --unpack $staged/deb || return 7
-    systemctl disable chordite.service &&
-      mv $own_unit $own_unit.replaced && rm /usr/local/bin/chordite &&
-      dpkg --force-confold --configure chordite && systemctl enable chordite.service || return 7
+    run_dpkg --unpack $staged/deb || return
+    systemctl disable chordite.service && mv $own_unit $own_unit.replaced && rm /usr/local/bin/chordite &&
+      systemctl enable chordite.service || return 7
+    run_dpkg --configure chordite
   else
-    dpkg --force-confold -i $staged/deb || return 7
+    run_dpkg -i $staged/deb
   fi
 }
 
@@ -177,9 +237,15 @@ do_restart_outdated() {
   ! is_outdated || restart
 }
 
+install_new_key() {
+  [ -e $bundle/.new-key ] && to=$(cat $bundle/.new-key-path) && [ ! -e "$to" ] || return 0
+  install -D -m 600 $bundle/.new-key "$to.partial" && sync "$to.partial" && mv "$to.partial" "$to" && sync "${to%/*}/" &&
+    echo "warn  disk key       $to is new, and only this host has it: keep a copy"
+}
+
 # The file `unapplied` tells a later run that the node may not use the installed bundle yet.
 install_bundle() {
-  touch $state/unapplied || return 6
+  touch $state/unapplied && install_new_key || return 6
   [ -e /etc/chordite/key.pem ] || touch $state/new
   "$(program)" install "$@" $bundle
 }
@@ -244,12 +310,13 @@ tidy() {
 serve() {
   if ! flock -n 9; then
     echo 'waiting for the last step of an interrupted deploy'
-    flock 9
+    flock -w "$patience" 9 || { echo 'that step has not ended within --wait: try again later'; end 2; return; }
   fi
   tidy
   trap tidy EXIT
   end 0
   while read -r action first second third fourth; do
+    [ -n "$action" ] || continue
     set --
     for word in "$first" "$second" "$third" "$fourth"; do [ -z "$word" ] || set -- "$@" "$word"; done
     # After a lost connection, the second `cat` keeps the action from dying at its next write.
@@ -260,17 +327,36 @@ serve() {
   done
 }
 
-# There are two locks. `cat` holds the first one while the other side lives, so that a second deploy is
+# Passes the requests on, and sends heartbeats, until the other side has ended or been silent for 25 s.
+# The network may be gone without the end of the connection, which sshd would notice after two hours.
+relay() {
+  tee $state/pulse <&7 8>&- &
+  # The output of `tee` must be the only one to `serve`, which ends with it.
+  exec >&6
+  while [ "$(timeout 25 cat | wc -c)" -gt 0 ]; do (printf '\037'); done <$state/pulse
+  rm -f $state/holder
+  kill $! 2>/dev/null
+}
+
+refuse() {
+  by=$(cat $state/holder 2>/dev/null)
+  echo "another \`chordite deploy\` is at work there${by:+ ($by)}; wait until it has ended. If its machine is cut off, its lock ends within a minute"
+  end 2
+}
+
+# There are two locks. `relay` holds the first one while the other side lives, so that a second deploy is
 # refused. `serve` holds the second one until its last action has ended, for which the next run waits.
 main() {
-  (umask 077 && mkdir -p $state) && exec 7<&0 8>>$state/connection 9>>$state/actions || exit
-  command -v flock >/dev/null || { end 7; exit; }
+  (umask 077 && mkdir -p $state) && exec 6>&1 7<&0 8>>$state/connection 9>>$state/actions || exit
+  command -v flock >/dev/null || { echo 'it has no flock: install util-linux'; end 7; exit; }
   # The connection of a killed run takes a moment to end.
-  flock -n 8 || { sleep 2 && flock -n 8; } || { end 1; exit; }
-  cat <&7 9>&- | { exec 8>&-; serve; } &
+  flock -w 2 8 || { refuse; exit; }
+  printf '%b, since %s\n' "$holder" "$(date -u '+%F %T UTC')" >$state/holder
+  rm -f $state/pulse && mkfifo $state/pulse || exit
+  relay 9>&- | { exec 6>&- 8>&-; serve; } &
   exec 8>&- 9>&-
   wait
 }
 
-# The shell must read nothing but this script, so the other side is silent until the first reply.
+# The shell must read nothing but this script, so the other side sends no request before the first reply.
 main

@@ -1,14 +1,19 @@
 //! The file from which hosts get their program: the deb, the archive, or the running program.
 
 use std::fs;
-use std::path::Path;
+use std::path::{self, Path, PathBuf};
+
+use proto::id::Id;
+use serde::{Deserialize, Serialize};
 
 use super::facts::Facts;
+use super::record::PROGRAM;
 use super::ssh::Session;
 use crate::failure::Failure;
 
 pub(super) struct Package {
     pub(super) kind: Kind,
+    file: PathBuf,
     name: String,
     bytes: Vec<u8>,
 }
@@ -19,6 +24,30 @@ pub(super) enum Kind {
     Archive,
     /// The running program, which only hosts without a program get.
     Program,
+}
+
+/// A package that a host has received, and has yet to install.
+#[derive(Clone, Debug)]
+pub(super) struct Staged {
+    pub(super) kind: Kind,
+    pub(super) version: String,
+    /// The digest of its program.
+    pub(super) program: String,
+    /// Whether the host has a later version.
+    pub(super) is_older: bool,
+}
+
+/// The package of a run that has ended, as the hosts remember it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub(super) struct Deployed {
+    /// It counts the packages of a ring, so that a host which has missed one has a lower number.
+    pub(super) number: u64,
+    pub(super) version: String,
+    /// The digest of its program.
+    pub(super) program: String,
+    /// Its path on the operator's machine, and its digest.
+    file: String,
+    digest: String,
 }
 
 impl Package {
@@ -41,26 +70,36 @@ impl Package {
             Some(_) if bytes.starts_with(&[0x1f, 0x8b]) => Kind::Archive,
             Some(_) => return Err(refusal("is neither a deb nor an archive")),
         };
-        Ok(Self { kind, name, bytes })
+        Ok(Self {
+            kind,
+            file: path::absolute(path).unwrap_or(path.into()),
+            name,
+            bytes,
+        })
     }
 
-    /// Unpacks the package on a host and runs its program there, without installing it. Returns the
-    /// version of that program, unless the host needs no other one.
+    /// Unpacks the package on a host and runs its program there, without installing it. Returns
+    /// `None` if the host needs no other program.
     pub(super) fn stage(
         &self,
         host: &str,
         session: &mut Session,
         installed: &Facts,
-    ) -> Result<Option<String>, Failure> {
+    ) -> Result<Option<Staged>, Failure> {
+        let refusal = |why: &str| Err(Failure::usage(format!("{host}: {why}")));
         let (word, remedy) = match self.kind {
+            Kind::Program | Kind::Archive if is_half_installed(installed) => {
+                return refusal(
+                    "dpkg has not finished installing its program, and may have rejected it; give \
+                     --package the deb, or run `dpkg --configure chordite` there",
+                );
+            }
             Kind::Program if installed.has("version") => return Ok(None),
             Kind::Program if installed.has("has_program") => {
-                let why = format!("{host}: its program chordite does not run");
-                return Err(Failure::usage(why).and("replace it with --package"));
+                return refusal("its program chordite does not run; replace it with --package");
             }
             Kind::Archive if installed.has("has_deb") => {
-                let why = format!("{host}: its service runs the program of the deb");
-                return Err(Failure::usage(why).and("give --package the deb"));
+                return refusal("its service runs the program of the deb; give --package the deb");
             }
             Kind::Program => ("program", "give --package a package for this host"),
             Kind::Archive => ("archive", "give --package an archive for this host"),
@@ -70,10 +109,63 @@ impl Package {
         let unpacked = session.ask(&["unpack", word])?;
         let unpacked = unpacked.or_fail(host, &format!("cannot use {}", self.name));
         let staged = Facts::parse(&unpacked.map_err(|it| it.and(remedy))?);
-        let is_same_deb = self.kind != Kind::Deb || staged.text("deb") == installed.text("deb");
-        let is_installed = staged.has("is_installed") && is_same_deb;
-        Ok((!is_installed).then(|| staged.version().unwrap_or_default()))
+        let is_same = |fact| staged.text(fact) == installed.text(fact);
+        let is_installed = is_same(PROGRAM) && (self.kind != Kind::Deb || is_same("deb"));
+        Ok((!is_installed).then(|| Staged {
+            kind: self.kind,
+            version: staged.version().unwrap_or_default(),
+            program: staged.text(PROGRAM).unwrap_or_default().into(),
+            is_older: staged.has("is_older") || release(&staged) < release(installed),
+        }))
     }
+
+    /// The ring's package after a run with this one. `installed` are the facts of any of its hosts.
+    pub(super) fn deployed(&self, last: Option<&Deployed>, installed: &Facts) -> Option<Deployed> {
+        if self.kind == Kind::Program {
+            return last.cloned();
+        }
+        let digest = self.digest();
+        let is_new = last.is_none_or(|it| it.digest != digest);
+        Some(Deployed {
+            number: (last.map_or(0, |it| it.number)).saturating_add(is_new.into()),
+            version: installed.version()?,
+            program: installed.text(PROGRAM)?.into(),
+            file: self.file.display().to_string(),
+            digest,
+        })
+    }
+
+    fn digest(&self) -> String {
+        hex::encode(Id::digest(&[&self.bytes]).as_bytes())
+    }
+}
+
+impl Deployed {
+    /// Reads the package again, for a host that was left out when the others got it.
+    pub(super) fn read(&self, host: &str) -> Result<Package, Failure> {
+        let Self { version, file, .. } = self;
+        let package = Package::read(Some(Path::new(file))).ok();
+        package
+            .filter(|it| it.digest() == self.digest)
+            .ok_or_else(|| {
+                Failure::usage(format!(
+                    "{host} has missed the update to chordite {version}, and {file} is gone or has \
+                 changed: give --package the ring's package"
+                ))
+            })
+    }
+}
+
+fn is_half_installed(installed: &Facts) -> bool {
+    let status = installed.text("deb").unwrap_or_default();
+    status.starts_with("half-") || status.starts_with("unpacked")
+}
+
+/// The numbers of a program's version.
+fn release(facts: &Facts) -> Vec<u64> {
+    let version = facts.version().unwrap_or_default();
+    let numbers = version.split(['.', ' ', '-', '+']);
+    numbers.map_while(|it| it.parse().ok()).collect()
 }
 
 const BYTES_MAX: u64 = 1 << 30;

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use files::ca::{CA_CERT_FILE, CERT_FILE};
+use files::config::{Config, Minority};
 use proto::peer::NodeName;
 
+use super::data_folder::Move;
 use super::facts::View;
 use super::majority::Majority;
 use crate::failure::Failure;
@@ -16,11 +18,24 @@ pub(super) struct Survey {
     pub(super) leavers: Vec<Leaver>,
     /// It has no members if no ring runs.
     pub(super) ring: View,
-    /// Whether the settings keep enough copies to stop one of three hosts.
-    pub(super) can_spare_host: bool,
+    /// The hosts of `--without`.
+    pub(super) left_out: BTreeSet<String>,
+    pub(super) quorum: Quorum,
+    /// The old and new values, for the operator.
+    pub(super) changes: String,
+    /// The questions that belong to no single step.
+    pub(super) questions: Vec<String>,
     /// Whether the bundles only join a ring, and found none.
     pub(super) needs_founder: bool,
     pub(super) majority: Majority,
+}
+
+/// The settings that decide how many hosts a ring can spare.
+#[derive(Clone, Copy)]
+pub(super) struct Quorum {
+    replication: usize,
+    minority: Minority,
+    write_quorum_min: usize,
 }
 
 pub(super) struct Host {
@@ -31,6 +46,8 @@ pub(super) struct Host {
     pub(super) is_new: bool,
     pub(super) program: Program,
     pub(super) difference: Difference,
+    /// The change of its data folder.
+    pub(super) moves: Option<Move>,
     /// Whether it needs `chordite install` even if its files are those of the bundle.
     pub(super) is_unapplied: bool,
 }
@@ -112,11 +129,41 @@ pub(super) enum Check {
     ToStop,
     /// The ring is too small to spare a host, so a restart fails requests. The replicas must be in sync.
     InSync,
+    /// A host that is left out is down, which `--to-stop` never accepts. Each slot can spare one more
+    /// copy, once the running replicas are in sync.
+    Spared,
+    /// A host that is left out is down, and slots would lose their majority with this one.
+    Never,
+}
+
+impl Quorum {
+    pub(super) fn of(config: &Config) -> Self {
+        Self {
+            replication: config.replication.into(),
+            minority: config.minority,
+            write_quorum_min: config.write_quorum_min.into(),
+        }
+    }
+
+    /// How many of so many hosts may be down while the ring serves all keys, whichever they are.
+    fn spare(self, hosts: usize) -> usize {
+        let copies = self.replication.min(hosts);
+        let needed = match self.minority {
+            Minority::Serve => 1,
+            Minority::Refuse => copies / 2 + 1,
+        };
+        copies.saturating_sub(needed.max(self.write_quorum_min))
+    }
 }
 
 impl Survey {
+    /// The members of the ring that this run can ask.
+    pub(super) fn reached_members(&self) -> BTreeSet<String> {
+        &self.members() - &self.left_out
+    }
+
     /// The members of the ring that can be trusted.
-    pub(super) fn members(&self) -> BTreeSet<String> {
+    fn members(&self) -> BTreeSet<String> {
         let hosts = self.ring.members.iter().map(|it| it.host().to_owned());
         let is_revoked = |host: &String| {
             self.leavers
@@ -126,7 +173,79 @@ impl Survey {
         hosts.filter(|it| !is_revoked(it)).collect()
     }
 
-    pub(super) fn steps(&self) -> Vec<Step> {
+    /// The steps, unless they would cost a slot its majority or a ring its data.
+    pub(super) fn plan(&self) -> Result<Vec<Step>, Failure> {
+        let steps = self.steps();
+        self.check_absence(&steps)?;
+        self.check_moves()?;
+        Ok(steps)
+    }
+
+    fn check_absence(&self, steps: &[Step]) -> Result<(), Failure> {
+        let away = Vec::from_iter(self.left_out.iter().map(String::as_str)).join(", ");
+        let refusal = |why: String| Err(Failure::usage(format!("without {away}, {why}")));
+        let hosts = self.hosts.len() + self.left_out.len();
+        if self.left_out.is_empty() {
+            return Ok(());
+        }
+        if self.ring.members.is_empty() && self.hosts.iter().all(|it| it.is_new) {
+            return refusal(
+                "no host has been in the ring, and a founding needs all of them".into(),
+            );
+        }
+        if self.majority != Majority::Nothing {
+            return refusal(
+                "the ring cannot change to minority = refuse, which needs all hosts".into(),
+            );
+        }
+        if self.absent() > self.quorum.spare(hosts) && !self.ring.serves_all {
+            let remedy = "see docs/OPERATING.md#slots-in-doubt";
+            return refusal(format!("slots have no majority; {remedy}"));
+        }
+        match steps
+            .iter()
+            .find(|it| it.stop_check() == Some(Check::Never))
+        {
+            None => Ok(()),
+            Some(step) => refusal(format!(
+                "slots would lose their majority in this step: {step}. Keep changes that stop a node \
+                 for a later run, or replace the missing host with `chordite init --add` and `--remove`"
+            )),
+        }
+    }
+
+    /// The number of hosts that are left out and down, and on whose copies the ring still counts.
+    fn absent(&self) -> usize {
+        let is_missed = |host: &&String| self.ring.missing.iter().any(|it| it.host() == *host);
+        match self.ring.members.is_empty() {
+            true => self.left_out.len(),
+            false => self.left_out.iter().filter(is_missed).count(),
+        }
+    }
+
+    /// A node may leave its values behind only while the other hosts serve all of them.
+    fn check_moves(&self) -> Result<(), Failure> {
+        let can_spare =
+            self.majority != Majority::Whole && self.check(self.members().len()) == Check::ToStop;
+        for host in &self.hosts {
+            if let Some(Move {
+                from,
+                to,
+                needs_refill: true,
+            }) = &host.moves
+                && !(can_spare && self.ring.members.contains(&host.name))
+            {
+                return Err(Failure::usage(format!(
+                    "{}: its bundle changes data_dir from {from} to {to}, which has none of its data. \
+                     Stop the node and move the folder, or write `data_dir = {from}` into the bundle",
+                    host.name.host()
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn steps(&self) -> Vec<Step> {
         let (mut steps, is_resumed) = match self.majority {
             Majority::Nothing => return self.rolling_steps(),
             Majority::Whole => (self.restart_all(), false),
@@ -256,11 +375,13 @@ impl Survey {
             && self.leavers.iter().all(|it| !it.has_served)
     }
 
-    const fn check(&self, size: usize) -> Check {
-        if size >= 3 && self.can_spare_host {
-            Check::ToStop
-        } else {
-            Check::InSync
+    /// The condition for stopping one of so many running hosts.
+    fn check(&self, size: usize) -> Check {
+        match self.absent() {
+            0 if size >= 3 && self.quorum.spare(size) > 0 => Check::ToStop,
+            0 => Check::InSync,
+            absent if self.quorum.spare(size + absent) > absent => Check::Spared,
+            _ => Check::Never,
         }
     }
 
@@ -285,8 +406,8 @@ impl Host {
     fn update(&self, check: Check) -> Option<Step> {
         let is_due = match self.program {
             Program::Current => false,
-            // `Start` restarts a node that is outside the ring.
-            Program::NotStarted => check != Check::None,
+            // `Start` restarts a node that is outside the ring, and a later run one that cannot be spared.
+            Program::NotStarted => !matches!(check, Check::None | Check::Never),
             Program::Replaced { .. } => true,
         };
         is_due.then(|| self.step(Action::Update(self.program.clone(), check)))
@@ -333,12 +454,22 @@ impl Step {
         )
     }
 
+    /// The condition of a step that is known to stop a node.
+    const fn stop_check(&self) -> Option<Check> {
+        match self.action {
+            Action::Update(_, check) | Action::Restart(_, check) | Action::Retire(check) => {
+                Some(check)
+            }
+            _ => None,
+        }
+    }
+
     /// The question to which the operator must agree before the run begins.
     pub(super) fn question(&self) -> Option<String> {
         let host = &self.host;
         Some(match self.action {
             Action::Update(_, Check::InSync) | Action::Restart(_, Check::InSync) => OUTAGE.into(),
-            Action::Found => "No host has been in a ring yet. Found a new, empty one?".into(),
+            Action::Found => FIRST_FOUNDING.into(),
             Action::Retire(_) => format!("Retire {host}, and move its values to the other hosts?"),
             Action::Disable => format!("{host} is outside the ring. Disable its service?"),
             Action::Forget(_) => {
@@ -398,6 +529,7 @@ impl fmt::Display for Step {
     }
 }
 
+pub(super) const FIRST_FOUNDING: &str = "No host has been in a ring yet. Found a new, empty one?";
 pub(super) const OUTAGE: &str =
     "This ring cannot spare a host, so requests fail while one restarts. Restart nevertheless?";
 
@@ -414,6 +546,7 @@ mod tests {
             is_new: !ring.lists(&name(letter)),
             program: Program::Current,
             difference: Difference::default(),
+            moves: None,
             is_unapplied: false,
         };
         let leaver = |letter: char| Leaver {
@@ -429,7 +562,14 @@ mod tests {
             hosts: hosts.chars().map(host).collect(),
             leavers: removed.chars().map(leaver).collect(),
             ring,
-            can_spare_host: true,
+            left_out: BTreeSet::new(),
+            quorum: Quorum {
+                replication: 3,
+                minority: Minority::Refuse,
+                write_quorum_min: 1,
+            },
+            changes: String::new(),
+            questions: Vec::new(),
             needs_founder: true,
             majority: Majority::Nothing,
         }
@@ -524,10 +664,68 @@ mod tests {
             "Update a?, Update b?, Update c, Start c, AwaitJoin c, Restart a!, Restart b!"
         );
         let mut few_copies = survey("abc", "", view("abc", ""));
-        few_copies.can_spare_host = false;
+        few_copies.quorum.replication = 2;
         few_copies.hosts[0].program = Program::NotStarted;
         few_copies.hosts[1].is_unapplied = true;
         assert_eq!(outline(&few_copies), "Update a?, Reload b");
+    }
+
+    fn without(hosts: &str, left_out: &str, ring: View) -> Survey {
+        Survey {
+            left_out: left_out.chars().map(String::from).collect(),
+            ..survey(hosts, "", ring)
+        }
+    }
+
+    fn refusal(survey: &Survey) -> String {
+        survey.plan().err().map(|it| it.message).unwrap_or_default()
+    }
+
+    #[test]
+    fn a_host_is_left_out_only_while_every_slot_keeps_its_majority() {
+        let mut reloaded = without("ab", "c", view("ab", "c"));
+        reloaded.hosts[0].difference.changed.push("requirepass");
+        reloaded.hosts[1].program = Program::NotStarted;
+        assert_eq!(
+            (outline(&reloaded), refusal(&reloaded)),
+            ("Reload a".into(), String::new())
+        );
+
+        let mut restarted = with_everything_new(without("abcd", "e", view("abcd", "e")));
+        assert!(refusal(&restarted).contains("would lose their majority in this step: a: "));
+        restarted.quorum.replication = 5;
+        assert_eq!(refusal(&restarted), "");
+        // A host that serves, or that the ring has replaced, takes no copy away.
+        for ring in [view("abcd", ""), view("abc", "")] {
+            let survey = with_everything_new(without("abc", "d", ring));
+            assert!(outline(&survey).ends_with("Restart b!, Restart c!"));
+            assert_eq!(refusal(&survey), "");
+        }
+
+        let mut two_down = without("abc", "de", view("abc", "de"));
+        assert!(refusal(&two_down).contains("slots have no majority"));
+        // Hosts of one zone share no slot.
+        two_down.ring.serves_all = true;
+        assert_eq!(refusal(&two_down), "");
+        assert!(refusal(&without("ab", "c", View::default())).contains("founding"));
+    }
+
+    #[test]
+    fn a_node_leaves_its_data_behind_only_while_the_others_serve() {
+        for (hosts, ring, is_allowed) in [
+            ("abc", view("abc", ""), true),
+            ("ab", view("ab", ""), false),
+            ("abcd", view("bcd", "a"), false),
+            ("abc", View::default(), false),
+        ] {
+            let mut survey = survey(hosts, "", ring);
+            survey.hosts[0].moves = Some(Move {
+                from: "old".into(),
+                to: "new".into(),
+                needs_refill: true,
+            });
+            assert_eq!(survey.plan().is_ok(), is_allowed, "{hosts}");
+        }
     }
 
     #[test]

@@ -11,8 +11,8 @@ use super::consent::Consent;
 use super::facts::View;
 use super::package::Kind;
 use super::plan::{Action, Check, OUTAGE, Step};
+use super::site::{self, Site};
 use super::ssh::Reply;
-use super::survey::{self, Site};
 use crate::failure::Failure;
 use crate::print;
 
@@ -52,27 +52,41 @@ impl Rollout<'_, '_> {
     }
 
     fn update(&mut self, host: &str, check: Check) -> Result<(), Failure> {
-        // The deb restarts the node by itself, so the check comes before it.
-        self.await_permission(host, check)?;
         if check == Check::None {
             // The old bundle may be the reason why the node is outside the ring.
             self.act(host, "stop", "cannot stop its node")?;
         }
-        if self.site.remote(host).staged.take().is_some() {
-            if self.site.remote(host).is_amended {
-                self.act(host, "amend", "cannot change its configuration")?;
+        let staged = self.site.remote(host).staged.take();
+        self.wait("the lock of dpkg", |rollout| {
+            // The deb restarts the node by itself, so the check comes before each attempt.
+            rollout.await_permission(host, check)?;
+            match &staged {
+                Some(staged) => rollout.install(host, staged.kind),
+                None => Ok(None),
             }
-            let action = match self.site.package.kind {
-                Kind::Deb => "install_deb",
-                Kind::Archive | Kind::Program => "install_tree",
-            };
-            self.act(host, action, "cannot install the program")?;
-        }
+        })?;
         if check == Check::None {
             return Ok(());
         }
         self.act(host, "restart_outdated", "its node does not start")?;
         self.await_replicas()
+    }
+
+    fn install(&mut self, host: &str, kind: Kind) -> Result<Obstacle, Failure> {
+        if self.site.remote(host).is_amended {
+            self.act(host, "amend", "cannot change its configuration")?;
+        }
+        let action = match kind {
+            Kind::Deb => "install_deb",
+            Kind::Archive | Kind::Program => "install_tree",
+        };
+        let reply = self.site.remote(host).session.ask(&[action])?;
+        if kind == Kind::Deb && reply.exit == Exit::Absent {
+            return Ok(Some(format!("{host}: {}", reply.text)));
+        }
+        reply
+            .or_fail(host, "cannot install the program")
+            .map(|_| None)
     }
 
     fn reload(&mut self, host: &str, check: Check) -> Result<(), Failure> {
@@ -86,8 +100,13 @@ impl Rollout<'_, '_> {
         {
             let (need, _advice) = line.rsplit_once(": ").unwrap_or((line, ""));
             print::text(&format!("{host}:   {need}\n"))?;
-            if check == Check::InSync {
-                self.consent.ask(OUTAGE)?;
+            match check {
+                Check::InSync => self.consent.ask(OUTAGE)?,
+                // The other hosts still need their reload.
+                Check::Never => {
+                    return print::text(&format!("{host}:   a later run restarts it\n"));
+                }
+                Check::None | Check::ToStop | Check::Spared => {}
             }
             return self.restart_member(host, check);
         }
@@ -111,7 +130,7 @@ impl Rollout<'_, '_> {
         let remote = self.site.remote(host);
         let reply = remote.session.ask(&["restart"])?;
         let said = reply.or_fail(host, "cannot start its node with the bundle")?;
-        remote.admin = survey::admin_of(&bundle.config);
+        remote.admin = site::admin_of(&bundle.config);
         // The other hosts of a new ring are not up yet.
         let is_news = |it: &&str| it.starts_with("warn") && !it.contains(" bootstrapper ");
         for warning in said.lines().filter(is_news) {
@@ -130,7 +149,7 @@ impl Rollout<'_, '_> {
                         && rollout.members.is_empty()
                         && rollout.are_all_blank()? =>
                 {
-                    Err(Failure::new(Exit::Data, why))
+                    rollout.found_again(host, &why).map(|()| Some(why))
                 }
                 _ => Ok(obstacle),
             }
@@ -147,12 +166,28 @@ impl Rollout<'_, '_> {
             if obstacle.is_none() || !rollout.are_all_blank()? {
                 return Ok(obstacle);
             }
-            let remote = rollout.site.remote(host);
-            let reply = remote
-                .session
-                .ask(&["chordite", "found", "--node", &remote.admin])?;
-            reply.or_fail(host, "cannot found the ring").map(|_| None)
+            rollout.tell_to_found(host).map(|()| None)
         })
+    }
+
+    /// Offers a new ring in place of one whose hosts are all blank, as `blank` says of this one.
+    fn found_again(&mut self, host: &str, blank: &str) -> Result<(), Failure> {
+        if !self.site.wanted.left_out.is_empty() {
+            let doubt = "a host that is left out may have the ring's data";
+            return Err(Failure::new(Exit::Data, blank).and(doubt));
+        }
+        let agreed = self.consent.ask_to_found();
+        agreed.map_err(|it| Failure::new(Exit::Data, it.message))?;
+        print::text(&format!("{host}:   founds a new ring\n"))?;
+        self.members.insert(host.to_owned());
+        self.tell_to_found(host)
+    }
+
+    fn tell_to_found(&mut self, host: &str) -> Result<(), Failure> {
+        let remote = self.site.remote(host);
+        let words = ["chordite", "found", "--node", &remote.admin];
+        let reply = remote.session.ask(&words)?;
+        reply.or_fail(host, "cannot found the ring").map(drop)
     }
 
     fn are_all_blank(&mut self) -> Result<bool, Failure> {
@@ -223,7 +258,8 @@ impl Rollout<'_, '_> {
     fn await_permission(&mut self, host: &str, check: Check) -> Result<(), Failure> {
         let allowed = match check {
             Check::None => Ok(()),
-            Check::InSync => self.await_replicas(),
+            Check::InSync | Check::Spared => self.await_replicas(),
+            Check::Never => unreachable!("a plan with such a stop is refused"),
             Check::ToStop => self.wait(&format!("the ring to spare {host}"), |it| {
                 it.ready(host, Some("--to-stop"))
             }),

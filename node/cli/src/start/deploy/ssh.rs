@@ -4,25 +4,45 @@
 //! The remote command is a constant, and starts a shell as root. Everything else travels on standard
 //! input, so no secret is in a command line and no shell interprets a name:
 //!
-//! 1. This side sends `host.sh`, which replies when it has locked the host.
-//! 2. A request is one line with an action and up to four words. The bytes of a file follow `receive`.
-//! 3. A reply is the action's output, the byte [`END`], its exit code and a line end.
+//! 1. The remote command prints [`LOGGED_IN`]. All output before that belongs to the login, and is shown.
+//! 2. This side sends `host.sh`, which replies when it has locked the host.
+//! 3. A request is one line with an action and up to four words. The bytes of a file follow `receive`.
+//! 4. A reply is the action's output, the byte [`END`], its exit code and a line end.
+//!
+//! Both sides send heartbeats, and give up a silent peer within a minute: this side sends empty lines,
+//! and the host the byte [`HEARTBEAT`]. The keepalives of `ssh` are off in a shared connection, and
+//! those of `sshd` by default.
 
+mod client;
+
+use std::env;
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Read, Seek as _, Write as _};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::io;
+use std::time::{Duration, Instant};
 
 use files::exit::Exit;
 
+use self::client::{Client, Event};
 use crate::failure::Failure;
 use crate::print;
 
-pub(super) struct Session {
+/// The flags that concern all connections of a run.
+#[derive(Clone, Copy)]
+pub(in crate::start) struct Login<'a> {
+    pub(in crate::start) user: Option<&'a str>,
+    /// The longest wait for the last step of an interrupted run.
+    pub(in crate::start) patience: Duration,
+}
+
+pub(in crate::start) struct Session {
     host: String,
-    ssh: Child,
-    replies: BufReader<ChildStdout>,
-    /// The standard error of `ssh`. A pipe could fill up, or stay open in a shared connection.
-    complaints: File,
+    client: Client,
+    /// The output that belongs to no reply yet.
+    output: Vec<u8>,
+    /// The standard error of `ssh` since the login.
+    complaints: Vec<u8>,
+    /// The longest time that an action may take.
+    limit: Duration,
 }
 
 pub(super) struct Reply {
@@ -30,71 +50,115 @@ pub(super) struct Reply {
     pub(super) text: String,
 }
 
+impl Login<'_> {
+    /// The destination of `ssh`.
+    pub(super) fn at(&self, host: &str) -> String {
+        self.user
+            .map_or(host.to_owned(), |user| format!("{user}@{host}"))
+    }
+}
+
 impl Session {
-    pub(super) fn open(host: &str, user: Option<&str>) -> Result<Self, Failure> {
-        let mut session = Self::start(host, user).map_err(|error| {
+    /// Logs in, and locks the host. A login that fails has the exit code [`Exit::Network`].
+    pub(in crate::start) fn open(host: &str, login: Login<'_>) -> Result<Self, Failure> {
+        let destination = login.at(host);
+        let client = Client::start(&destination, ROOT_SHELL).map_err(|error| {
             let why = format!("{host}: cannot run ssh: {error}");
-            Failure::new(Exit::Network, why).and(match error.kind() {
+            Failure::new(Exit::Bug, why).and(match error.kind() {
                 io::ErrorKind::NotFound => "install OpenSSH's client",
-                _ => "check `ulimit -n`, because each host takes three files",
+                _ => "check `ulimit -n` and `ulimit -u`: each host takes three files and threads",
             })
         })?;
-        // The host's login scripts may print lines of their own.
+        let mut session = Self {
+            host: host.to_owned(),
+            client,
+            output: Vec::new(),
+            complaints: Vec::new(),
+            limit: login.patience.saturating_add(ACTION_TIME),
+        };
+        session.log_in(&destination)?;
+        session.lock(login.patience)?;
+        Ok(session)
+    }
+
+    /// Waits for [`LOGGED_IN`]. A banner or a prompt is shown as soon as the login pauses.
+    fn log_in(&mut self, destination: &str) -> Result<(), Failure> {
+        // On a terminal, `ssh` may be waiting for the user to type a password.
+        let has_terminal = File::open("/dev/tty").is_ok();
+        let limit = self.client.connect_timeout + if has_terminal { TYPING } else { LOGIN_TIME };
+        let (start, mut said, mut shown) = (Instant::now(), Vec::new(), 0);
+        let is_late = loop {
+            match self.client.next(PAUSE) {
+                Some(Event::Output(bytes) | Event::Complaint(bytes)) => said.extend(bytes),
+                Some(Event::End) => break false,
+                None => shown += self.show(&said[shown..]),
+            }
+            let mut starts = said.windows(LOGGED_IN.len());
+            if let Some(at) = starts.position(|it| it == LOGGED_IN) {
+                self.show(&said[shown.min(at)..at]);
+                self.complaints = said.split_off(at + LOGGED_IN.len());
+                return Ok(());
+            }
+            if start.elapsed() > limit {
+                break true;
+            }
+        };
+        self.complaints = said;
+        let said = self.explain(is_late.then_some(limit));
+        let why = format!("{}: cannot log in: {said}", self.host);
+        Err(Failure::new(Exit::Network, why).and(&format!(
+            "make `ssh {destination} true` work, or name another user with --user"
+        )))
+    }
+
+    /// Shows words of the login, and returns their length.
+    fn show(&self, said: &[u8]) -> usize {
+        let text = String::from_utf8_lossy(said);
+        for line in text.lines().filter(|it| !it.trim().is_empty()) {
+            eprintln!("{}: {}", self.host, print::harmless(line));
+        }
+        said.len()
+    }
+
+    fn lock(&mut self, patience: Duration) -> Result<(), Failure> {
+        let host = self.host.clone();
+        let (holder, seconds) = (word(&holder()), patience.as_secs().min(u32::MAX.into()));
+        let script = format!("holder='{holder}' patience={seconds}\n{SCRIPT}");
+        self.client.send(script.into_bytes());
         let mut tell_wait = |line: &str| {
             if line.starts_with("waiting for the last step") {
                 eprintln!("{host}: {}", print::harmless(line));
             }
         };
-        let greeting = session.exchange(&mut SCRIPT.as_bytes(), &mut tell_wait);
-        match greeting.map(|it| it.exit) {
-            Ok(Exit::Ok) => Ok(session),
-            Ok(Exit::Bug) => Err(Failure::new(
-                Exit::Bug,
-                format!("{host}: it has no flock: install util-linux"),
-            )),
-            Ok(_) => Err(Failure::usage(format!(
-                "{host}: another `chordite deploy` is at work there; wait until it has ended. If its \
-                 machine is gone, end its ssh session on this host"
-            ))),
-            Err(_) => Err(session.refusal(user)),
+        let reply = self.reply(self.limit, &mut tell_wait).map_err(|said| {
+            Failure::new(Exit::Network, format!("{host}: cannot become root: {said}"))
+                .and("log in as root or as a user for whom sudo needs no password (--user)")
+        })?;
+        let why = reply.text.lines().last().unwrap_or_default();
+        match reply.exit {
+            Exit::Ok => Ok(()),
+            exit => Err(Failure::new(exit, format!("{host}: {why}"))),
         }
-    }
-
-    fn start(host: &str, user: Option<&str>) -> io::Result<Self> {
-        let complaints = tempfile::tempfile()?;
-        let mut ssh = Command::new("ssh")
-            .args(OPTIONS)
-            .arg(user.map_or(host.to_owned(), |user| format!("{user}@{host}")))
-            .arg(ROOT_SHELL)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(complaints.try_clone()?)
-            .spawn()?;
-        Ok(Self {
-            host: host.to_owned(),
-            replies: BufReader::new(ssh.stdout.take().expect("the output is piped")),
-            ssh,
-            complaints,
-        })
     }
 
     /// Runs an action of `host.sh`. Only a lost connection is an error.
     pub(super) fn ask(&mut self, words: &[&str]) -> Result<Reply, Failure> {
-        self.request(words, &mut io::empty(), &mut |_| {})
+        self.request(words, &[], self.limit, &mut |_| {})
     }
 
-    /// Like [`Self::ask`], and shows the action's output while it runs.
+    /// Runs an action that has a time limit of its own, and shows its output meanwhile.
     pub(super) fn watch(&mut self, words: &[&str]) -> Result<Reply, Failure> {
         let host = self.host.clone();
         // The step goes on even if standard output is closed.
         let mut show = |line: &str| drop(print::text(&format!("{host}:   {line}\n")));
-        self.request(words, &mut io::empty(), &mut show)
+        self.request(words, &[], Duration::MAX, &mut show)
     }
 
     /// Stores a file of a `bundle` or a `package` on the host, until the connection ends.
-    pub(super) fn send(&mut self, kind: &str, name: &str, mut bytes: &[u8]) -> Result<(), Failure> {
+    pub(super) fn send(&mut self, kind: &str, name: &str, bytes: &[u8]) -> Result<(), Failure> {
         let words = ["receive", kind, name, &bytes.len().to_string()];
-        let reply = self.request(&words, &mut bytes, &mut |_| {})?;
+        // A slow network may take long, and the host ends a copy that stands still.
+        let reply = self.request(&words, bytes, Duration::MAX, &mut |_| {})?;
         let stored = reply.or_fail(&self.host, &format!("cannot store the {kind}"));
         stored
             .map(drop)
@@ -104,80 +168,76 @@ impl Session {
     fn request(
         &mut self,
         words: &[&str],
-        file: &mut dyn Read,
+        file: &[u8],
+        limit: Duration,
         show: &mut dyn FnMut(&str),
     ) -> Result<Reply, Failure> {
         let is_word = |it: &&str| !it.is_empty() && it.bytes().all(|it| it.is_ascii_graphic());
         assert!(words.len() <= 5 && words.iter().all(is_word), "{words:?}");
         let line = words.join(" ") + "\n";
-        let reply = self.exchange(&mut line.as_bytes().chain(file), show);
-        reply.map_err(|_| {
-            let said = self.close();
+        // In one piece, so that no heartbeat gets into the file.
+        self.client.send([line.as_bytes(), file].concat());
+        self.reply(limit, show).map_err(|said| {
             let why = format!("{}: the connection is lost: {said}", self.host);
             Failure::new(Exit::Network, why).and("check the host and the network")
         })
     }
 
-    fn exchange(&mut self, sent: &mut dyn Read, show: &mut dyn FnMut(&str)) -> io::Result<Reply> {
-        let requests = self.ssh.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
-        io::copy(sent, requests)?;
-        requests.flush()?;
-        let (mut text, mut line) = (String::new(), Vec::new());
-        while self.replies.read_until(b'\n', &mut line)? > 0 {
-            let said = String::from_utf8_lossy(&line);
-            if let Some((rest, code)) = said.rsplit_once(END)
-                && let Ok(code) = code.trim().parse::<u8>()
-            {
-                let exit = Exit::ALL.iter().find(|it| it.code() == code);
-                return Ok(Reply {
-                    exit: exit.copied().unwrap_or(Exit::Bug),
-                    text: (text + rest).trim().to_owned(),
-                });
+    /// Reads one reply. The error explains why the connection has ended.
+    fn reply(&mut self, limit: Duration, show: &mut dyn FnMut(&str)) -> Result<Reply, String> {
+        let (start, mut text) = (Instant::now(), String::new());
+        loop {
+            while let Some(end) = self.output.iter().position(|it| *it == b'\n') {
+                let line = Vec::from_iter(self.output.drain(..=end));
+                let line = String::from_utf8_lossy(&line);
+                if let Some((rest, code)) = line.rsplit_once(END)
+                    && let Ok(code) = code.trim().parse::<u8>()
+                {
+                    let exit = Exit::ALL.iter().find(|it| it.code() == code);
+                    return Ok(Reply {
+                        exit: exit.copied().unwrap_or(Exit::Bug),
+                        text: (text + rest).trim().to_owned(),
+                    });
+                }
+                show(line.trim_end());
+                text += &line;
             }
-            show(said.trim_end());
-            text += &said;
-            line.clear();
+            match self.client.next(SILENCE_MAX) {
+                Some(Event::Output(bytes)) => {
+                    let output = bytes.into_iter().filter(|it| *it != HEARTBEAT);
+                    self.output.extend(output);
+                }
+                Some(Event::Complaint(bytes)) => self.complaints.extend(bytes),
+                Some(Event::End) => return Err(self.explain(None)),
+                None => return Err(self.explain(Some(SILENCE_MAX))),
+            }
+            if start.elapsed() > limit {
+                return Err(self.explain(Some(limit)));
+            }
         }
-        Err(io::ErrorKind::UnexpectedEof.into())
     }
 
-    /// Explains a connection that has ended before its first reply.
-    fn refusal(&mut self, user: Option<&str>) -> Failure {
-        let said = self.close();
-        let host = &self.host;
-        let login = user.map_or(host.clone(), |user| format!("{user}@{host}"));
-        let remedy = if self
-            .ssh
-            .wait()
-            .is_ok_and(|it| it.code() == Some(SSH_FAILED))
-        {
-            format!("make `ssh {login}` work, or name another user with --user")
-        } else {
-            "log in as root or as a user for whom sudo needs no password (--user)".into()
-        };
-        Failure::new(Exit::Network, format!("{host}: cannot log in: {said}")).and(&remedy)
-    }
-
-    /// Waits until the host has removed the received files and its lock. Returns the complaints of `ssh`.
-    fn close(&mut self) -> String {
-        drop(self.ssh.stdin.take());
-        let ended = self.ssh.wait();
-        let mut said = Vec::new();
-        // Without the complaints, the exit status is the best explanation.
-        let _ = self
-            .complaints
-            .rewind()
-            .and_then(|()| self.complaints.read_to_end(&mut said));
-        match String::from_utf8_lossy(&said).trim() {
-            "" => ended.map_or_else(|it| it.to_string(), |it| format!("ssh has ended with {it}")),
-            said => said.to_owned(),
+    /// Closes a connection that has ended, or has not answered within `limit`, and tells why.
+    fn explain(&mut self, limit: Option<Duration>) -> String {
+        let patience = limit.map_or(CLOSING_TIME, |_| Duration::ZERO);
+        let (status, last) = self.client.close(patience);
+        self.complaints.extend(last);
+        let said = String::from_utf8_lossy(&self.complaints);
+        let late = limit.map(|it| format!("timed out after {} s", it.as_secs()));
+        match (said.trim(), late, status) {
+            ("", Some(late), _) => late,
+            ("", None, Some(status)) => format!("ssh has ended with {status}"),
+            ("", None, None) => "ssh has closed its output".into(),
+            (said, Some(late), _) => format!("{said}; {late}"),
+            (said, None, _) => said.into(),
         }
     }
 }
 
 impl Drop for Session {
+    /// Waits until the host has removed the received files and its lock.
     fn drop(&mut self) {
-        self.close();
+        self.client.close(CLOSING_TIME);
     }
 }
 
@@ -197,20 +257,38 @@ impl Reply {
     }
 }
 
+/// Any text as a word of a request, which `printf %b` turns back.
+pub(super) fn word(text: &str) -> String {
+    text.bytes().map(|it| format!("\\0{it:03o}")).collect()
+}
+
+/// The user and the machine of this run.
+pub(super) fn operator() -> String {
+    let user = env::var("USER").or_else(|_| env::var("LOGNAME"));
+    let user = user.unwrap_or_else(|_| rustix::process::getuid().as_raw().to_string());
+    let system = rustix::system::uname();
+    format!("{user}@{}", system.nodename().to_string_lossy())
+}
+
+fn holder() -> String {
+    format!("{}, process {}", operator(), std::process::id())
+}
+
 const SCRIPT: &str = include_str!("host.sh");
 const END: char = '\u{1e}';
-const SSH_FAILED: i32 = 255;
+const HEARTBEAT: u8 = 0x1f;
 
 /// Every login shell passes this text to `sh` unchanged.
-const ROOT_SHELL: &str = r#"sh -c '[ "$(id -u)" = 0 ] && exec sh; exec sudo -n sh'"#;
+const ROOT_SHELL: &str =
+    r#"sh -c 'echo chordite:logged-in; [ "$(id -u)" = 0 ] && exec sh; exec sudo -n sh'"#;
+const LOGGED_IN: &[u8] = b"chordite:logged-in\n";
 
-/// A terminal would change the bytes of files, and a silent host must not hold up the run for ever.
-/// No option concerns keys or logins: those are the user's.
-const OPTIONS: [&str; 6] = [
-    "-T",
-    "-o",
-    "ConnectTimeout=20",
-    "-o",
-    "ServerAliveInterval=15",
-    "--",
-];
+/// The time for a login after the connection is made, without and with a user at a terminal.
+const LOGIN_TIME: Duration = Duration::from_secs(30);
+const TYPING: Duration = Duration::from_secs(120);
+const PAUSE: Duration = Duration::from_secs(1);
+/// The host sends a heartbeat every 25 s.
+const SILENCE_MAX: Duration = Duration::from_secs(55);
+/// An action may take so much longer than `--wait`, because a start reads the whole log.
+const ACTION_TIME: Duration = Duration::from_secs(600);
+const CLOSING_TIME: Duration = Duration::from_secs(10);

@@ -1,6 +1,7 @@
 //! The ring that the folder of `chordite init` describes. It is read at once, so that a later `init`
 //! changes nothing in a run that has begun.
 
+use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -13,16 +14,22 @@ use proto::peer::NodeName;
 use proto::tls;
 use tempfile::TempDir;
 
+use super::Deploy;
+use super::data_folder;
 use super::facts::Facts;
 use super::plan::Difference;
 use crate::failure::Failure;
-use crate::start::bundle::{self, CONFIG_FILE, FILES, PASSWORD_FILE, unwritable};
-use crate::start::init::{Folder, Urls, choices};
+use crate::start::bundle::{self, CONFIG_FILE, EXPECT, FILES, PASSWORD_FILE, unwritable};
+use crate::start::init::{Folder, History, Urls, choices};
 
+#[derive(Clone)]
 pub(super) struct Wanted {
     pub(super) dir: PathBuf,
+    pub(super) history: History,
     /// At least one.
     pub(super) bundles: Vec<Bundle>,
+    /// The hosts of `--without`, which are neither in `bundles` nor in `removed`.
+    pub(super) left_out: BTreeSet<String>,
     /// The hosts that `init --remove` has recorded, and that have not been added again.
     pub(super) removed: Vec<Removed>,
     pub(super) urls: Urls,
@@ -36,6 +43,8 @@ pub(super) struct Bundle {
     pub(super) config: Config,
     /// The contents of [`FILES`].
     texts: Vec<String>,
+    /// The names and contents of its disk keys.
+    pub(super) disk_keys: Vec<(String, Vec<u8>)>,
     /// The configuration in the folder, if this one differs from it by a closed founding.
     open_text: Option<String>,
 }
@@ -50,7 +59,8 @@ pub(super) struct Removed {
 }
 
 impl Wanted {
-    pub(super) fn read(dir: &Path, shows_password: bool) -> Result<Self, Failure> {
+    pub(super) fn read(flags: &Deploy) -> Result<Self, Failure> {
+        let dir = &flags.dir;
         let folder = Folder(dir);
         let _lock = folder.lock()?;
         let refusal = |why: String| Failure::usage(format!("{} {why}", dir.display()));
@@ -59,13 +69,22 @@ impl Wanted {
         let names = names.unwrap_or_default();
         let Some(plan) = plan.filter(|_| !names.is_empty()) else {
             return Err(refusal(
-                "has no ring: run `chordite init HOST…` first, or name its folder with --dir"
+                "has no ring: run `chordite init HOST…` first, or name its folder with --dir. \
+                 If that is lost, `chordite init --from-hosts HOST…` rebuilds it"
                     .into(),
             ));
         };
         let password = bundle::password(dir)?;
+        let mut removed = folder.removed_hosts()?;
+        let left_out = BTreeSet::from_iter(flags.without.iter().map(|it| it.host().to_owned()));
+        let is_listed = |host: &String| names.iter().any(|it| it.host() == host);
+        let mut unknown = left_out.iter().filter(|it| !is_listed(it));
+        if let Some(host) = unknown.find(|it| !removed.contains_key(*it)) {
+            return Err(refusal(format!("has no host {host}: correct --without")));
+        }
+        removed.retain(|host, _| !is_listed(host) && !left_out.contains(host));
         let mut bundles = Vec::<Bundle>::new();
-        for name in &names {
+        for name in names.iter().filter(|it| !left_out.contains(it.host())) {
             let remove = format!("`chordite init --remove {}`", name.host());
             if !folder.has_bundle(name) {
                 return Err(refusal(format!(
@@ -97,13 +116,19 @@ impl Wanted {
             }
             bundles.push(bundle);
         }
+        if bundles.is_empty() {
+            return Err(refusal("has no other hosts than those of --without".into()));
+        }
         let configs = Vec::from_iter(bundles.iter().map(|it| &it.config));
         if let Some(open) = choices::open(folder, &plan, &configs) {
             return Err(Failure::usage(open));
         }
-        let removed = folder.removed_hosts()?.into_iter();
-        let removed = removed.filter(|(host, _)| names.iter().all(|it| it.host() != host));
-        let removed = removed.map(|(host, dir)| {
+        // A bundle may have been edited, or have got a new certificate, since the last `init`.
+        let history = History::read(folder)?;
+        if !flags.dry_run {
+            history.write(folder)?;
+        }
+        let removed = removed.into_iter().map(|(host, dir)| {
             let cert = dir.join(CERT_FILE);
             Ok::<_, Failure>(Removed {
                 host,
@@ -112,11 +137,13 @@ impl Wanted {
             })
         });
         let mut wanted = Self {
-            dir: dir.to_owned(),
+            dir: dir.clone(),
+            history,
+            left_out,
             urls: Urls::of(
                 folder,
                 &bundles[0].config,
-                shows_password.then_some(&password),
+                flags.show_password.then_some(&password),
             ),
             bundles,
             removed: removed.collect::<Result<_, _>>()?,
@@ -137,11 +164,8 @@ impl Wanted {
         let closed = |it: &Bundle| if is_due(it) { it.closed() } else { it.clone() };
         self.bundles.iter().any(is_due).then(|| {
             Box::new(Self {
-                dir: self.dir.clone(),
                 bundles: self.bundles.iter().map(closed).collect(),
-                removed: self.removed.clone(),
-                urls: self.urls.clone(),
-                closed: None,
+                ..self.clone()
             })
         })
     }
@@ -181,10 +205,25 @@ impl Bundle {
             )));
         }
         let texts = FILES.iter().map(|file| bundle::read(&dir.join(file)));
+        let disk_key = |name: &str| {
+            let file = dir.join(name);
+            let key = input::bytes(&file).map_err(|error| {
+                Failure::usage(format!(
+                    "cannot read {0}: {error}; put the host's disk key back. `chordite keygen --disk \
+                     {0}` makes one for a host that has not used this name yet",
+                    file.display()
+                ))
+            })?;
+            Ok::<_, Failure>((name.to_owned(), key))
+        };
+        let text = bundle::read(&dir.join(CONFIG_FILE))?;
         Ok(Self {
             name: name.clone(),
             config,
             texts: texts.collect::<Result<_, _>>()?,
+            disk_keys: bundle::disk_keys(&text)
+                .map(disk_key)
+                .collect::<Result<_, _>>()?,
             open_text: None,
         })
     }
@@ -209,6 +248,10 @@ impl Bundle {
         let old = installed.text(CONFIG_FILE)?;
         (self.config.splits_multi && edit::value(old, key.name).is_none())
             .then(|| edit::with(old, key, "split"))
+    }
+
+    pub(super) fn data_dir(&self) -> String {
+        data_folder::path_in(self.text(CONFIG_FILE), &self.name)
     }
 
     /// Whether its node neither founds a ring nor votes for one.
@@ -320,5 +363,3 @@ fn scratch() -> Result<TempDir, Failure> {
     });
     made.map_err(unwritable(&std::env::temp_dir()))
 }
-
-const EXPECT: &str = "bootstrap_expect";

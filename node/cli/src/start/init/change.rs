@@ -10,7 +10,7 @@ use files::ca;
 use files::ca::{Keep, Subject};
 use files::config::{Config, Reads, edit, keys};
 use files::trust::Identity;
-use files::whole_file::PUBLIC;
+use files::whole_file::{PRIVATE, PUBLIC};
 use proto::chord::FoundingRule;
 use proto::copy_rules::Zone;
 use proto::identity;
@@ -20,9 +20,10 @@ use proto::peer::NodeName;
 use super::folder::{self, Folder};
 use super::passwords::{self, Passwords};
 use super::plan::{self, Plan, Settings};
+use crate::certificates::keygen;
 use crate::failure::Failure;
 use crate::start::bundle;
-use crate::start::bundle::{CONFIG_FILE, PASSWORD_FILE};
+use crate::start::bundle::{CONFIG_FILE, DISK_KEY, EXPECT, PASSWORD_FILE, PREVIOUS_DISK_KEY};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Mode {
@@ -94,6 +95,8 @@ impl Change<'_> {
         let mut settings = self
             .plan
             .settings_of(name, &self.passwords.hashes().join(", "));
+        // A new host has no data that an earlier disk key has encrypted.
+        settings.remove(PREVIOUS_DISK_KEY);
         settings.extend(shared.clone());
         settings.extend(self.settings.clone());
         settings.extend(self.zone_of(name));
@@ -209,6 +212,14 @@ impl Change<'_> {
         let before = contents();
         folder::create(&out)?;
         self.certify(&draft.name)?;
+        // A key that the bundle has named before may be in use, so a lost one is not replaced.
+        let named = before[0].iter().flat_map(|it| bundle::disk_keys(it));
+        if let Some(name) = bundle::disk_key(&draft.text, DISK_KEY)
+            && !Vec::from_iter(named).contains(&name)
+            && !out.join(name).exists()
+        {
+            bundle::write(&out.join(name), &keygen::disk_key()?, PRIVATE)?;
+        }
         if before[0].as_ref() != Some(&draft.text) {
             let file = out.join(CONFIG_FILE);
             let mode = fs::metadata(&file).map_or(PUBLIC, |it| it.permissions().mode());
@@ -279,7 +290,7 @@ fn shared_settings(drafts: &[Draft]) -> Settings {
 fn warn_of_missing(old: &[Draft], new: &Draft) {
     for key in keys::KEYS {
         let has = |draft: &Draft| edit::value(&draft.text, key.name).is_some();
-        if !old.is_empty() && old.iter().all(has) && !has(new) {
+        if !old.is_empty() && old.iter().all(has) && !has(new) && key.name != PREVIOUS_DISK_KEY {
             eprintln!(
                 "chordite: all other bundles set {}, and that of {} does not: add it with --set \
                  if the host needs it",
@@ -290,7 +301,6 @@ fn warn_of_missing(old: &[Draft], new: &Draft) {
 }
 
 const BOOTSTRAPPER: &str = "bootstrapper";
-const EXPECT: &str = "bootstrap_expect";
 const SHARED: [&str; 16] = [
     "minority",
     "reads",
@@ -307,5 +317,5 @@ const SHARED: [&str; 16] = [
     "tombstone_age",
     "requirepass",
     "client_ca",
-    "encryption_key_file",
+    DISK_KEY,
 ];

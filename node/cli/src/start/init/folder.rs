@@ -147,6 +147,7 @@ pub(super) fn is_reserved(host: &str) -> bool {
         CA_FOLDER,
         PLAN_FILE,
         CHOSEN_FILE,
+        HISTORY_FILE,
         PASSWORD_FILE,
         OLD_PASSWORD_FILE,
     ]
@@ -167,6 +168,7 @@ pub(super) fn wrong<E: std::fmt::Display>(path: &Path) -> impl Fn(E) -> Failure 
 }
 
 pub(super) const OLD_PASSWORD_FILE: &str = "password.old";
+pub(super) const HISTORY_FILE: &str = "history.json";
 const REMOVED: &str = ".removed";
 const CA_FOLDER: &str = "ca";
 const PLAN_FILE: &str = "ring.json";

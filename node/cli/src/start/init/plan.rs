@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::address;
 use crate::failure::Failure;
+use crate::start::bundle::{self, EXPECT};
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -53,6 +54,38 @@ impl Plan {
         }
     }
 
+    /// The plan of a ring with these `configs`: the settings in which they agree, and that a new bundle
+    /// would not get anyway.
+    pub(super) fn of_hosts(
+        ring: &str,
+        hosts: &[NodeName],
+        configs: &[(&NodeName, String)],
+        san: &[String],
+        is_chosen: bool,
+    ) -> Self {
+        let bare = Self {
+            settings: Settings::new(),
+            ..Self::new(ring, hosts, &Settings::new(), false)
+        };
+        let (name, first) = &configs[0];
+        let given = bare.settings_of(name, "");
+        let is_shared = |(key, value): &(&str, &str)| {
+            !FIXED.contains(key)
+                && !["bootstrapper", EXPECT].contains(key)
+                && given.get(*key).is_none_or(|it| it != value)
+                && configs
+                    .iter()
+                    .all(|(_, it)| edit::value(it, key) == Some(value))
+        };
+        let shared = bundle::settings(first).filter(is_shared);
+        let mut plan = bare.with(
+            &shared.map(|(key, it)| (key.into(), it.into())).collect(),
+            san,
+        );
+        plan.chosen.retain(|_| is_chosen);
+        plan
+    }
+
     /// The value of `key`, unless the operator is known to have chosen it.
     pub(super) fn guessed(&self, key: &str) -> Option<&str> {
         let value = self.settings.get(key)?;
@@ -61,7 +94,7 @@ impl Plan {
 
     /// Whether the operator has given `bootstrap_expect` this value.
     pub(in crate::start) fn names_founding(&self, value: Option<&str>) -> bool {
-        let named = self.settings.get("bootstrap_expect");
+        let named = self.settings.get(EXPECT);
         named.is_some_and(|it| Some(it.as_str()) == value)
     }
 

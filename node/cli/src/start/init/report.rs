@@ -1,5 +1,5 @@
-//! The output of `chordite init`: the commands for each host, warnings, the commands that measure
-//! the ring, and the URL for applications.
+//! The output of `chordite init`: the next command, warnings, the URLs for applications, the commands
+//! that measure the ring, and those that install the bundles by hand.
 
 use std::path;
 
@@ -27,6 +27,8 @@ pub(super) struct Report<'a> {
     pub(super) needs_stop: bool,
     /// Whether the ring changes to a majority.
     pub(super) needs_upgrade: bool,
+    /// Whether the folder has been rebuilt from its hosts.
+    pub(super) is_rebuilt: bool,
     pub(super) has_commands: bool,
     pub(super) shows_password: bool,
 }
@@ -47,27 +49,29 @@ impl Report<'_> {
             false => String::new(),
         };
         let said = format!(
-            "{} has the authority's key, the password and the bundles: keep it secret.\n{}{}\n{}{}{}{}{tolerance}{}{}{urls}",
+            "{} has the authority's key, the password and the bundles: keep it secret.\n{}{}{}{}{}{}{}{tolerance}{urls}\n{}{}{}",
             change.folder.0.display(),
-            command(Self::installed_again),
-            command(Self::installed_first),
+            self.choices(),
+            command(Self::deploying),
+            self.rebuilding(),
+            command(Self::ports),
             self.hosts(),
             self.warnings(),
             self.minority(),
-            self.choices(),
             command(Self::measuring),
-            command(Self::deploying),
+            command(Self::installed_again),
+            command(Self::installed_first),
         );
+        let said = said.trim_end();
         let bundles: Vec<_> = change.named.iter().map(|it| self.bundle(it)).collect();
         let again: Vec<_> = self.changed.iter().map(|it| self.bundle(it)).collect();
         let fields = serde_json::json!({
             "bundles": bundles, "install_again": again, "url": urls.plain, "database_16_url": urls.database_16,
             "cluster_url": urls.cluster, "ca_cert": ca_file, "app_ca_cert": app_file, "tolerance": Vec::from_iter(tolerance.lines()),
         });
-        print::done(&said, is_json, fields)
+        print::done(said, is_json, fields)
     }
 
-    /// Comes near the end, where it has not scrolled away.
     fn deploying(&self) -> String {
         let dir = self.change.folder.0;
         let flag = match dir == path::Path::new(bundle::RING_FOLDER) {
@@ -76,36 +80,75 @@ impl Report<'_> {
         };
         let when = match self.needs_stop {
             true if self.needs_upgrade => {
-                "After one question, this command stops, starts and upgrades the ring. It"
+                "After one question, this command stops, starts and upgrades the ring. It".into()
             }
-            true => "When all nodes are stopped, this command",
-            false => "This command",
+            true => format!("{}\nThen this command", self.stopping()),
+            false => "Next, this command".into(),
+        };
+        format!("\n{when} applies the folder to the hosts:\n\n  chordite deploy{flag}\n\n")
+    }
+
+    fn stopping(&self) -> String {
+        let on_all = |command: &str| -> String {
+            let hosts = self.change.hosts.iter();
+            hosts
+                .map(|it| format!("  ssh root@{} {command}\n", it.host()))
+                .collect()
         };
         format!(
-            "{when} applies the folder to the hosts, instead of scp and ssh by hand:\n\n  chordite deploy{flag}\n\n"
+            "Nodes with the new settings refuse those with the old ones. Stop the whole ring when its copies are in sync:\n\n{}{}",
+            on_all("chordite ready --in-sync --wait 10m"),
+            on_all("systemctl stop chordite")
+        )
+    }
+
+    fn rebuilding(&self) -> String {
+        if !self.is_rebuilt {
+            return String::new();
+        }
+        let mut said =
+            "The hosts keep their certificates. If the authority is new, replace the old one \
+                        afterwards: see docs/OPERATING.md#the-folder-is-lost.\n"
+                .to_owned();
+        let users = &self.drafts[0].config.requirepass;
+        if users.iter().filter(|it| it.name == "default").count() > 1 {
+            said += "Warning: the hosts accept a further password of the user default. To drop it, \
+                     remove its hash from requirepass in all bundles.\n";
+        }
+        said
+    }
+
+    fn ports(&self) -> String {
+        if self.change.named.is_empty() {
+            return String::new();
+        }
+        let first = &self.drafts[0].config;
+        let http = first
+            .http_address
+            .map(|it| format!(", {} (HTTP)", it.port()))
+            .unwrap_or_default();
+        format!(
+            "Open port {} between the hosts, and for clients {} (Redis), {} (Redis Cluster){http}.\n",
+            first.advertise.port(),
+            first.resp_address.port(),
+            first.cluster_address.port()
         )
     }
 
     fn installed_again(&self) -> String {
         if self.changed.is_empty() {
             return if self.change.named.is_empty() {
-                "No bundle has changed.\n".into()
+                "\nNo bundle has changed.\n".into()
             } else {
                 String::new()
             };
         }
-        let on_all = |command: &str| -> String {
-            self.change
-                .hosts
-                .iter()
-                .map(|it| format!("  ssh root@{} {command}\n", it.host()))
-                .collect()
-        };
         let mut said = String::new();
-        if self.needs_stop {
-            said += "\nNodes with the new settings refuse those with the old ones. Stop the whole ring when its copies are in sync:\n\n";
-            said += &on_all("chordite ready --in-sync --wait 10m");
-            said += &on_all("systemctl stop chordite");
+        if self.needs_upgrade {
+            said = format!(
+                "\nThese are the steps without `chordite deploy`. {}",
+                self.stopping()
+            );
         }
         said += "\nThese bundles have changed. Unless you use `chordite deploy`, install them again:\n\n";
         said.extend(self.changed.iter().map(|name| self.commands(name, false)));
@@ -130,17 +173,7 @@ impl Report<'_> {
                 .iter()
                 .map(|name| format!("\n{}", self.commands(name, true))),
         );
-        let first = &self.drafts[0].config;
-        let http = first
-            .http_address
-            .map(|it| format!(", {} (HTTP)", it.port()))
-            .unwrap_or_default();
-        said + &format!(
-            "\nOpen port {} between the hosts, and for clients {} (Redis), {} (Redis Cluster){http}.",
-            first.advertise.port(),
-            first.resp_address.port(),
-            first.cluster_address.port()
-        )
+        said
     }
 
     fn commands(&self, name: &NodeName, with_package: bool) -> String {
@@ -314,9 +347,9 @@ impl Report<'_> {
             false => first.advertise.as_str(),
         };
         format!(
-            "To measure latency and hops from a machine that reaches port {port}:\n\n  \
+            "\nTo measure latency and hops from a machine that reaches port {port}:\n\n  \
              chordite ca issue {} --ring={} --role client --advertise loadgen:1 --out client\n  \
-             loadgen run --ring {} --identity client --key-prefix loadgen: --preload\n\n",
+             loadgen run --ring {} --identity client --key-prefix loadgen: --preload\n",
             quoted(&authority.display().to_string()),
             first.ring,
             quoted(entry)
@@ -330,7 +363,7 @@ impl Report<'_> {
 }
 
 /// The text as one word of a shell.
-pub(super) fn quoted(text: &str) -> String {
+pub(in crate::start) fn quoted(text: &str) -> String {
     if text
         .chars()
         .all(|it| it.is_ascii_alphanumeric() || "/._-@:".contains(it))

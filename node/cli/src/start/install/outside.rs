@@ -14,7 +14,7 @@ use crate::inspect::doctor::SERVICE_STATE;
 use crate::listener::Process;
 use crate::print;
 use crate::start::bundle;
-use crate::start::bundle::{CONFIG_FILE, FILES, unwritable};
+use crate::start::bundle::{CONFIG_FILE, FILES, INSTALLED, unwritable};
 
 pub(super) struct Outside {
     read: Vec<PathBuf>,
@@ -36,7 +36,10 @@ impl Outside {
         let mut read: Vec<_> = optional.into_iter().flatten().cloned().collect();
         read.extend([&config.hostkey, &config.hostcert].map(PathBuf::clone));
         read.extend_from_slice(&config.ca_cert);
-        read.retain(|path| FILES.iter().all(|name| *path != bundle.join(name)));
+        let text = bundle::read(&bundle.join(CONFIG_FILE))?;
+        for name in FILES.into_iter().chain(bundle::disk_keys(&text)) {
+            read.retain(|path| *path != bundle.join(name));
+        }
         read.sort();
         read.dedup();
         let written = |path: &Option<PathBuf>| {
@@ -49,10 +52,11 @@ impl Outside {
                 .filter(|it| !it.starts_with(bundle) && !is_open(it))
         };
         let (data_dir, log_file) = (written(&config.data_dir), written(&config.log_file));
-        let text = bundle::read(&bundle.join(CONFIG_FILE))?;
         for path in read.iter().chain(&data_dir).chain(&log_file) {
             check(path, bundle, &text)?;
         }
+        // Only root can read the installed disk keys.
+        read.extend(bundle::disk_keys(&text).map(|name| Path::new(INSTALLED).join(name)));
         Ok(Self {
             read,
             has_hostkey: config.hostkey != bundle.join(KEY_FILE),

@@ -18,6 +18,18 @@ pub(super) fn has_systemd() -> bool {
     Path::new("/run/systemd/system").exists()
 }
 
+/// Takes the output of `systemctl --version`. An older systemd does not pass the node its key.
+pub(in crate::start) fn check_systemd(version: &str) -> Result<(), Failure> {
+    let number = version.split_whitespace().nth(1);
+    match number.and_then(|it| it.parse::<u32>().ok()) {
+        Some(number @ ..SYSTEMD_MIN) => Err(Failure::usage(format!(
+            "the service needs systemd {SYSTEMD_MIN} or newer, and this host has {number}: update \
+             the system, or see docs/INSTALLING.md#without-systemd"
+        ))),
+        _ => Ok(()),
+    }
+}
+
 pub(super) fn process() -> Option<Process> {
     has_systemd().then_some(())?;
     let pid = run(
@@ -144,6 +156,8 @@ pub(super) fn run(program: &str, args: &[&str]) -> Result<String, Failure> {
     ))
 }
 
+/// The first version with the specifier `%d`.
+const SYSTEMD_MIN: u32 = 251;
 pub(super) const UNIT: &str = "chordite.service";
 const UNIT_TEXT: &str = include_str!("chordite.service");
 
