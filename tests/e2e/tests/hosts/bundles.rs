@@ -76,6 +76,39 @@ fn init_prints_the_urls_for_plain_single_server_and_cluster_clients() {
 }
 
 #[test]
+fn init_prints_the_next_command_first() {
+    check(
+        r#"
+        first() { chordite init "$@" | grep '^  ' | sed -n 1p; }
+        for form in 'a b' '--add c' '--update --set zone=x' --new-password '--remove c'; do
+          same "$(first $form)" '  chordite deploy'
+        done
+        same "$(first --update --set value_max=1MiB)" '  ssh root@a chordite ready --in-sync --wait 10m'
+    "#,
+    );
+}
+
+#[test]
+fn each_bundle_gets_its_own_disk_key_and_a_lost_one_is_not_made_up() {
+    check(
+        r#"
+        chordite init a b --set encryption_key_file=disk.key
+        cd chordite-ring
+        cp a/disk.key ../first
+        fails 1 differ cmp a/disk.key b/disk.key
+        same "$(stat -c %a a/disk.key)" 600
+        rm b/disk.key
+        chordite init --dir . --update --set encryption_key_file=disk.key
+        fails 2 "b/disk.key: No such file" chordite deploy --dir .
+        chordite init --dir . --update --set encryption_previous_key_file=disk.key --set encryption_key_file=new.key
+        chordite init --dir . --add c
+        cmp ../first a/disk.key
+        for host in a c; do chordite serve --check -c $host/node.ini --set data_dir=/var/tmp/none; done
+    "#,
+    );
+}
+
+#[test]
 fn no_form_of_init_prints_the_password_unasked() {
     check(
         r#"

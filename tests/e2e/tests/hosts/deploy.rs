@@ -1,5 +1,10 @@
 //! The guards of `chordite deploy`, on scripted hosts. A client counts meanwhile, and ends at a wrong value.
 
+mod absence;
+mod disasters;
+mod logins;
+mod past;
+
 use std::collections::BTreeSet;
 
 use harness::deadline::{self, secs};
@@ -85,7 +90,7 @@ fn a_ring_that_merges_changes_to_a_majority_after_one_question() {
         refused '10.77.0.3 has not left it yet' chordite deploy --yes
 
         : > changes.log
-        echo y | chordite deploy
+        answering y chordite deploy
         same "$(cut -d ' ' -f 2 changes.log | xargs)" 'stop stop stop start start start'
     "#,
     );
@@ -198,7 +203,8 @@ const REFUSED_BEFORE_ANY_CHANGE: &str = r#"
     rm hosts/10.77.0.3/unreachable
     chordite init --remove 10.77.0.3 > /dev/null
     fails 2 'give --yes' chordite deploy < /dev/null
-    echo n | fails 2 'the answer is no' chordite deploy
+    echo y | fails 2 'no terminal' chordite deploy
+    fails 2 'the answer is no' answering n chordite deploy
     rm -r chordite-ring/10.77.0.3.removed
     refused 2 '10.77.0.3:7501 belongs to the ring' chordite deploy --yes
 
@@ -206,6 +212,13 @@ const REFUSED_BEFORE_ANY_CHANGE: &str = r#"
     printf 'Package: chordite\nVersion: 1\nArchitecture: s390x\nMaintainer: m\nDescription: d\n' > deb/DEBIAN/control
     dpkg-deb --build deb other.deb > /dev/null
     refused 2 'it is for s390x, and the host is amd64' chordite deploy --package other.deb
+    sed -i 's/s390x/amd64\nDepends: libmissing (>= 2)/' deb/DEBIAN/control
+    dpkg-deb --build deb other.deb > /dev/null
+    refused 2 'depends on libmissing (>= 2)' chordite deploy --package other.deb
+    echo 'systemd 249 (249.11-0ubuntu3)' > hosts/10.77.0.3/systemd-version
+    refused 2 '10.77.0.3: the service needs systemd 251 or newer, and this host has 249' chordite deploy
+    fails 2 'needs systemd 251' ssh 10.77.0.3 chordite install $PWD/good/10.77.0.3
+    rm hosts/10.77.0.3/systemd-version
     printf '\177ELF\2\2\1\0\0\0\0\0\0\0\0\0\0\2\0\26' > foreign/chordite/bin/chordite
     chmod +x foreign/chordite/bin/chordite
     tar -czf "it's \$(other).tar.gz" -C foreign chordite
@@ -216,14 +229,14 @@ const REFUSED_BEFORE_ANY_CHANGE: &str = r#"
     chordite init --update --set value_max=1MiB > /dev/null
     refused 2 'change this setting together' chordite deploy --yes
     chordite init $hosts --dir second > /dev/null
-    refused 2 'is another key' chordite deploy --dir second
+    refused 2 'init --from-hosts' chordite deploy --dir second
 
     # The first run waits for the answer to its question.
     chordite init --remove 10.77.0.3 > /dev/null
     mkfifo answer
-    chordite deploy <> answer 2> question > /dev/null &
+    USER=ann script --quiet --return --command 'chordite deploy' /dev/null <> answer > question &
     until grep -q Retire question; do kill -0 $!; sleep 0.1; done
-    fails 2 'another `chordite deploy`' chordite deploy --dir good
+    fails 2 "another \`chordite deploy\` is at work there (ann@$(uname -n), process" chordite deploy --dir good
     echo n > answer
     wait $! && exit 1
     rm -r chordite-ring; mv good chordite-ring
@@ -341,7 +354,7 @@ fn a_small_ring_asks_a_stopped_one_starts_and_an_emptied_one_is_not_founded() {
         chordite init --update --set shards=2
         fails 2 'requests fail while one restarts' chordite deploy < /dev/null
         fails 1 '' grep stop changes.log
-        echo y | chordite deploy
+        answering y chordite deploy
         same \"$(grep -c stop changes.log)\" 2
 
         # `install` by hand has left a restart to do, which only the node knows.

@@ -40,12 +40,12 @@ fn the_guide_keeps_the_data_of_a_host_whose_leave_is_refused() {
          chordite deploy
          ssh 10.77.0.1 'for key in $(seq 60); do head -c 60000 /dev/zero | chordite put $key - || true; done' > /dev/null 2>&1
          cat > block <<'END'\n{block}END
-         echo y | fails 5 'raise its memory_max' sh block
+         fails 5 'raise its memory_max' answering y sh block
          test -e hosts/10.77.0.1/enabled
          ssh 10.77.0.1 'chordite ready; test -e /etc/chordite/key.pem'
 
          chordite init --update --set memory_max=64MiB
-         echo y | sh block
+         answering y sh block
          ssh 10.77.0.1 'test ! -e /etc/chordite/key.pem -a ! -e enabled -a ! -e pid'"
     ));
 }
@@ -220,7 +220,7 @@ fn replace_only_disk(site: &mut Site) {
         "
         ssh $hosts systemctl stop chordite
         rm -r hosts/$hosts/var/lib/chordite/*
-        chordite deploy || ssh $hosts chordite found
+        chordite deploy --found
         ssh $hosts 'chordite ready --level --wait 60s; chordite restore ring.backup'
     ",
     );

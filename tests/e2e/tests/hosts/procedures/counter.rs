@@ -18,6 +18,7 @@ pub(in crate::hosts) struct Counter {
 
 impl Counter {
     /// Runs commands, and returns their output. The client learns which host `deploy` is changing.
+    /// `answering WORD COMMAND…` runs a command at a terminal, and gives that answer to its questions.
     pub(in crate::hosts) fn run(&mut self, hosts: &Hosts, commands: &str) -> String {
         let said = hosts.sh(&format!("{TELL_PROGRESS}\n{commands}"));
         let mut words = said.split_whitespace().rev();
@@ -72,10 +73,14 @@ pub(in crate::hosts) fn with_password(hosts: &Hosts, url: &str) -> String {
 }
 
 const TELL_PROGRESS: &str = r#"
+answering() {
+  word=$1; shift
+  yes $word | head -n 9 | script --quiet --return --flush --echo never --command "$*" /dev/null
+}
 chordite() {
   [ "$1" = deploy ] || { command chordite "$@"; return; }
   status=$(mktemp -p .)
-  { code=0; command chordite "$@" || code=$?; echo $code > $status; } | tee -a progress
+  { code=0; ${at_terminal:-command} chordite "$@" || code=$?; echo $code > $status; } | tee -a progress
   echo '[ended]' >> progress
   return $(cat $status; rm $status)
 }"#;

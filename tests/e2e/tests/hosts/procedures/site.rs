@@ -21,7 +21,7 @@ impl Site {
     pub(in crate::hosts) fn can_run() -> bool {
         namespace::are_available()
             && skip::has_module("ssl")
-            && !["flock", "nsenter", "setpriv", "unshare"]
+            && !["flock", "nsenter", "script", "setpriv", "unshare"]
                 .map(skip::find)
                 .contains(&None)
     }
@@ -88,13 +88,14 @@ impl Site {
         variables: &str,
         by_hand: &str,
     ) -> String {
-        let guide = ["docs/INSTALLING.md", "docs/OPERATING.md"]
-            .map(document)
-            .concat();
+        let pages = ["INSTALLING", "OPERATING", "SECURITY"];
+        let guide = pages.map(|it| document(&format!("docs/{it}.md"))).concat();
         let block = &blocks(&guide, heading)[block];
-        let lines = block
-            .lines()
-            .filter(|it| !it.starts_with("hosts=") && !it.starts_with("old="));
+        let is_example = |line: &&str| {
+            let name = line.split('=').next().unwrap_or_default();
+            ["hosts", "old", "down", "left", "backup"].contains(&name)
+        };
+        let lines = block.lines().filter(|it| !is_example(it));
         let lines: Vec<_> = lines
             .map(|it| if it.starts_with('#') { by_hand } else { it })
             .collect();
@@ -102,6 +103,7 @@ impl Site {
         let commands = lines.join("\n").replace("10.77.0.4", "$new");
         let commands = commands.replace(" --package chordite.deb", " $package");
         let commands = commands.replace("chordite deploy", "chordite deploy --yes");
+        let commands = commands.replace("ssh -t", "answering yes ssh");
         self.run(&format!("{variables}\n{commands}"))
     }
 

@@ -15,6 +15,8 @@ echo $$ >init
 while read -r _ <&3; do
   install -d -o chordite -m 700 /var/lib/chordite
   install -o chordite -m 400 /etc/chordite/key.pem $CREDENTIALS_DIRECTORY
+  sed -n 's/^LoadCredential=//p' /etc/systemd/system/chordite.service.d/10-install.conf 2>/dev/null |
+    while IFS=: read -r name file; do install -o chordite -m 400 "$file" "$CREDENTIALS_DIRECTORY/$name"; done
   CHORDITE_HOSTKEY=$CREDENTIALS_DIRECTORY/key.pem setpriv --reuid chordite --regid chordite --clear-groups --pdeathsig KILL \
     /usr/local/bin/chordite serve -c /etc/chordite/node.ini >>node.log 2>&1 &
   echo $! >pid

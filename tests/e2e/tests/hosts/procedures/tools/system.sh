@@ -30,6 +30,7 @@ case "${0##*/} $*" in
   'systemctl stop '*) stop ;;
   'systemctl restart '*) stop; start ;;
   'systemctl daemon-reload') ;;
+  'systemctl --version') cat systemd-version 2>/dev/null || echo systemd 252 ;;
   'journalctl '*) tail -n 8 node.log ;;
   'systemd-sysusers '*)
     grep -q '^chordite:' /etc/passwd || { echo 'chordite:x:7501:7501::/:' >>/etc/passwd; echo 'chordite:x:7501:' >>/etc/group; }
@@ -37,5 +38,6 @@ case "${0##*/} $*" in
   'sudo '*) exec "$@" ;;
   'dpkg -i chordite.deb') install "$(cat ../../program)" /usr/local/bin ;;
   'dpkg --print-architecture') echo amd64 ;;
+  'dpkg --admindir='* | 'dpkg --compare-versions '*) PATH=/usr/sbin:/sbin:$PATH exec /usr/bin/dpkg "$@" ;;
   *) echo "${0##*/} $* is not simulated" >&2; exit 1 ;;
 esac
