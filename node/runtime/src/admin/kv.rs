@@ -133,7 +133,11 @@ async fn write(
     let (value, _lease) = receive(&PLACE.get(), body, node.current().config.value_max).await?;
     let Query(query) = query?;
     let key = key_of(uri.path(), &query)?;
-    let ttl_s = query.ttl.as_deref().map_or(Ok(0), ttl_s)?;
+    // `None` keeps the lifetime that the key has.
+    let ttl_s = match query.ttl.as_deref() {
+        Some("keep") => None,
+        text => Some(text.map_or(Ok(0), ttl_s)?),
+    };
     if headers.contains_key(header::CONTENT_RANGE) {
         return Err(bad(
             "a part of a value cannot be written: send all of it, without Content-Range",
@@ -154,12 +158,15 @@ async fn write(
     } else {
         Edit::Put
     };
-    let stored = if conditions.is_empty() && edit == Edit::Put {
+    let stored = if let Some(ttl_s) = ttl_s
+        && conditions.is_empty()
+        && edit == Edit::Put
+    {
         stored(ask_in_order(&node, named(Request::put(key, ttl_s, value))).await?)?
     } else {
         let put = Change {
             edit,
-            ..Change::put(Condition::Always, expiry(ttl_s), value)
+            ..Change::put(Condition::Always, ttl_s.map_or(Expiry::Keep, expiry), value)
         };
         change_if(
             &node,
@@ -169,7 +176,10 @@ async fn write(
         )
         .await?
     };
-    let mut said = stored_line(length, &stored, ttl_s);
+    let mut said = match ttl_s {
+        Some(ttl_s) => stored_line(length, &stored, ttl_s),
+        None => format!("{} with the same lifetime", stored_on(length, &stored)),
+    };
     said.extend(sha256.iter().map(|it| format!(", sha256 {it}")));
     Ok((
         sha256.map(|it| [("chordite-sha256", it)]),
@@ -305,7 +315,6 @@ fn stored(answer: Answer<Vec<u8>>) -> Result<Stored, Refusal> {
 /// The message that confirms a put of `length` bytes for `ttl_s` seconds.
 #[must_use]
 pub fn stored_line(length: usize, stored: &Stored, ttl_s: u32) -> String {
-    let bytes = if length == 1 { "byte" } else { "bytes" };
     let until = match u64::from(ttl_s) {
         0 => "until deleted".to_owned(),
         seconds => {
@@ -314,11 +323,16 @@ pub fn stored_line(length: usize, stored: &Stored, ttl_s: u32) -> String {
             format!("until {}", utc::show(end))
         }
     };
+    format!("{} {until}", stored_on(length, stored))
+}
+
+fn stored_on(length: usize, stored: &Stored) -> String {
+    let bytes = if length == 1 { "byte" } else { "bytes" };
     let hosts = match stored.hosts {
         1 => "1 host".to_owned(),
         hosts => format!("{hosts} hosts"),
     };
-    format!("stored {length} {bytes} on {hosts} {until}")
+    format!("stored {length} {bytes} on {hosts}")
 }
 
 async fn delete(

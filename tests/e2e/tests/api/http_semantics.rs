@@ -64,6 +64,21 @@ fn all_methods_check_their_conditions() {
 }
 
 #[test]
+fn a_write_can_keep_the_lifetime() {
+    let node = RingBuilder::new(1).single();
+    let ask = |request, body| send(node.plan.admin(), request, "", body);
+    let mut client = crate::redis::connect(node.plan.resp());
+    let mut end = || crate::redis::run(&mut client, "PEXPIRETIME a");
+    assert_eq!(ask("PUT /kv/a?ttl=keep", "new").status, 200);
+    assert_eq!(end(), "-1");
+    ask("PUT /kv/a?ttl=1h", "before");
+    let before = end();
+    let said = ask("PUT /kv/a?ttl=keep", "after").body;
+    assert_eq!(said, "stored 5 bytes on 1 host with the same lifetime\n");
+    assert_eq!((ask("GET /kv/a", "").body, end()), ("after".into(), before));
+}
+
+#[test]
 fn names_and_values_are_any_bytes_and_are_written_whole() {
     let ring = RingBuilder::new(2).dev();
     for node in &ring.nodes {
