@@ -165,7 +165,7 @@ impl Slots {
         sums[index(slot)].get().digest
     }
 
-    /// Caches the sums of a small slot and of a few neighbours, which are claimed and compared together with it. A list
+    /// Caches the sums of a small slot and of some neighbours, which are claimed and compared together with it. A list
     /// waits for the memory at each record, so several lists in turns take hardly longer than one.
     fn renew_sums(&self, slab: &Slab, sums: &[Cell<Sum>], wanted: usize, at_ms: u64) {
         let block = wanted / BLOCK_SLOTS * BLOCK_SLOTS;
@@ -175,13 +175,17 @@ impl Slots {
         };
         let lists = (wanted..block + BLOCK_SLOTS).chain(block..wanted);
         let begin = |list| (list, self.lists.first(list), Sum::EMPTY);
-        // Together they have no more records than one long list, so that a turn stays short.
+        // Together they have no more records than one long list, so that a step stays short.
         let mut records = 0;
-        let lists = lists.filter(is_due).take(WALKS_MAX).take_while(|list| {
+        let lists = lists.filter(is_due).take_while(|list| {
             records += usize::from(self.lens[*list]);
             records <= self.list_max
         });
         let mut walks = Vec::from_iter(lists.map(begin));
+        assert!(
+            walks.first().is_some_and(|(list, ..)| *list == wanted),
+            "the wanted slot is due and fits into a step, so the cap never leaves it out"
+        );
         while !walks.is_empty() {
             walks.retain_mut(|(list, next, sum)| {
                 let Some(at) = *next else {
@@ -280,8 +284,7 @@ const WALKED_LEAVES_MAX: usize = 16;
 /// The digest of fewer records is not worth a cache.
 const CACHED_RECORDS_MIN: usize = 3;
 
-/// Up to so many slots of a block of neighbours get their digests together.
-const WALKS_MAX: usize = 8;
+/// Only the slots within such a block of neighbours get their digests together.
 const BLOCK_SLOTS: usize = 128;
 
 const LARGE: u16 = u16::MAX;
@@ -299,5 +302,52 @@ impl Slots {
         let leaves = self.large.values().flat_map(Leaves::all);
         let lists = slots.chain(leaves.map(|leaf| leaf.list));
         self.lists.handles(slab, lists)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::version::Version;
+
+    use super::*;
+    use crate::store::record::Record;
+
+    /// Regression: the digest of one slot could walk eight long lists.
+    #[test]
+    fn a_digest_renews_its_own_slot_first_and_walks_no_more_records_than_one_list_has() {
+        let (mut slots, mut slab) = (Slots::new(30), Slab::new());
+        // Slot 3 is large, slot 4 is too short for the cache, and slot 128 is in the next block.
+        let lens = [
+            (0, 20),
+            (1, 30),
+            (2, 10),
+            (3, 31),
+            (4, 2),
+            (127, 5),
+            (128, 3),
+        ];
+        let short = (5..17).map(|slot| (slot, 3));
+        let records = (lens.into_iter().chain(short)).flat_map(|(slot, len)| vec![slot; len]);
+        for (tag, slot) in (0..=u8::MAX).zip(records) {
+            let record = Record::new(Key::from_bytes([tag; 32]), Version::default(), 0, b"");
+            let handle = slab.insert(&record);
+            slots.link(&mut slab, Slot::new(slot), handle);
+        }
+        let (all, mut cached) = ((None, None), Vec::new());
+        for (wanted, renewed) in [
+            (127, vec![0, 127]),
+            (1, vec![1]),
+            (2, vec![2, 5, 6, 7, 8, 9, 10]),
+            (5, vec![]),
+            (16, vec![11, 12, 13, 14, 15, 16]),
+        ] {
+            let digest = slots.digest(&slab, Slot::new(wanted), all, 1);
+            assert_eq!(digest, slots.sum(&slab, wanted.into(), all, 1).digest);
+            cached.extend(renewed);
+            cached.sort_unstable();
+            let sums = slots.sums.get().unwrap();
+            let holding = (0..sums.len()).filter(|it| sums[*it].get().holds_at(1));
+            assert_eq!(Vec::from_iter(holding), cached, "after slot {wanted}");
+        }
     }
 }
