@@ -83,6 +83,14 @@ pub(crate) struct ApiConnections {
     pub(super) has_log: bool,
 }
 
+/// A client that may be closed to make room. The one that has been idle for the longest time sorts first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct IdleClient {
+    since: Duration,
+    pub(super) thread: u8,
+    place: u32,
+}
+
 #[derive(Default)]
 pub(crate) struct ApiCounts {
     pub(crate) connections: Cell<u64>,
@@ -276,29 +284,18 @@ impl ApiConnections {
         self.places.borrow().len()
     }
 
-    /// Waits until there is room for the connections that one turn may accept. Closes idle
-    /// connections to make room. If all clients are busy, new ones wait in the kernel's queue.
+    /// Waits until there is room for the connections that one turn may accept. Closes the longest-idle
+    /// clients of all threads to make room. If all clients are busy, new ones wait in the kernel's queue.
     pub(super) async fn close_idle(&self) {
         let shell = &self.shell;
         let limits = &shell.connections_max;
         while limits.awaits_files() {
             time::sleep(ROOM_PAUSE).await;
         }
-        let mut passes = 0;
-        while let excess @ 1.. = self.excess() {
-            let running = shell.look(Core::threads_running);
-            // New clients are on the shards. One that has yet to send must not be closed in place of those that have
-            // been idle on spare threads for much longer, unless those threads do not react.
-            let displaced = if running > shell.shards && passes < SPARE_PASSES_MAX {
-                let displaced = self.close_resting(excess, REST_MIN);
-                if displaced < excess {
-                    self.moves.tell_crowding(running - 1, shell.number);
-                }
-                displaced
-            } else {
-                self.close_on_shards()
-            };
-            passes += 1;
+        while limits.excess() > 0 {
+            for client in self.choose_idle().await {
+                self.moves.displace(client);
+            }
             shell.warn("connections", |left_out| {
                 tracing::warn!(
                     max = limits.api,
@@ -306,57 +303,54 @@ impl ApiConnections {
                     "the node has all the connections that the limit of open files allows, so idle ones are closed and new ones wait"
                 );
             });
-            let left = self.open() - displaced;
-            let ended = async {
-                while self.open() > left || self.excess() > 0 {
-                    self.closed.notified().await;
-                }
-            };
-            let _ = race(ended, time::sleep(ROOM_PAUSE)).await;
+            let _ = race(limits.room(), time::sleep(ROOM_PAUSE)).await;
         }
     }
 
-    /// Closes idle connections for a shard that has no room for new ones.
-    /// The spare threads take their turns from the last one down, and then that shard.
-    pub(super) fn ease_crowding(&self, shard: u8) {
-        let (shell, excess) = (&self.shell, self.excess());
-        if shell.is_spare {
-            if self.close_resting(excess, REST_MIN) < excess {
-                let next = Some(shell.number - 1).filter(|it| *it >= shell.shards);
-                self.moves.tell_crowding(next.unwrap_or(shard), shard);
+    /// The clients of all threads that have to make room. Shards that ask at the same time choose the same ones.
+    async fn choose_idle(&self) -> Vec<IdleClient> {
+        let answers = self.moves.survey(self.shell.look(Core::threads_running));
+        let mut idle = Vec::new();
+        let gather = async {
+            while let Ok(answer) = answers.recv_async().await {
+                idle.extend(answer);
             }
-        } else if shard == shell.number {
-            self.close_on_shards();
-        } else {
-            // All other shards do this at once, each by its share.
-            let all = shell.connections_max.open().max(1);
-            self.close_resting((excess * self.open()).div_ceil(all), Duration::ZERO);
-        }
+        };
+        let _ = race(gather, time::sleep(SURVEY_DEADLINE)).await;
+        self.keep_longest(idle)
     }
 
-    /// Closes idle connections of this shard, and returns their number. If they are too few, the other shards help.
-    fn close_on_shards(&self) -> usize {
-        let (own, excess) = (self.shell.number, self.excess());
-        let displaced = self.close_resting(excess, Duration::ZERO);
-        if displaced < excess {
-            let others = (0..self.shell.shards).filter(|it| *it != own);
-            others.for_each(|it| self.moves.tell_crowding(it, own));
-        }
-        displaced
+    /// This thread's answer to a survey. It looks at a bounded number of connections, so that its turn stays short.
+    pub(super) fn longest_idle(&self) -> Vec<IdleClient> {
+        let (places, now) = (self.places.borrow(), self.shell.now().mono);
+        let looked_at = self.next_places(LOOKS_MAX * WINDOWS_MAX);
+        let idle = looked_at.filter_map(|at| self.as_idle(places.get(at)?, now));
+        self.keep_longest(idle.collect())
     }
 
-    /// The connections that the node has to close before it accepts further ones.
-    fn excess(&self) -> usize {
-        let limits = &self.shell.connections_max;
-        (limits.open() + limits.accepted_at_once()).saturating_sub(limits.api)
-    }
-
-    /// Closes up to `count` connections that have been idle for at least `rest`, and returns their number.
-    fn close_resting(&self, count: usize, rest: Duration) -> usize {
+    /// Closes a client that a survey has found, unless it has been active since.
+    pub(super) fn displace_chosen(&self, client: IdleClient) {
         let now = self.shell.now().mono;
-        let is_meant = |it: &ApiConnection| !it.awaits_memory.get() && it.moved.get() + rest <= now;
-        let displace = |_: &usize| self.displace(now, &is_meant);
-        (0..count).take_while(displace).count()
+        if let Some(connection) = self.get(client.place)
+            && self.as_idle(&connection, now) == Some(client)
+        {
+            self.end_idle(&connection, now);
+        }
+    }
+
+    fn as_idle(&self, connection: &ApiConnection, now: Duration) -> Option<IdleClient> {
+        (connection.has_rested(now) && !connection.awaits_memory.get()).then(|| IdleClient {
+            since: connection.moved.get(),
+            thread: self.shell.number,
+            place: connection.place,
+        })
+    }
+
+    /// Keeps as many of the longest-idle clients as the node has to close.
+    fn keep_longest(&self, mut idle: Vec<IdleClient>) -> Vec<IdleClient> {
+        idle.sort_unstable();
+        idle.truncate(self.shell.connections_max.excess());
+        idle
     }
 
     /// Takes the buffers of the connections that have been idle `since` that time, and closes subscribers that
@@ -473,22 +467,29 @@ impl ApiConnections {
     /// Returns false if none of them is idle.
     fn displace_in_window(&self, now: Duration, is_meant: &dyn Fn(&ApiConnection) -> bool) -> bool {
         let places = self.places.borrow();
-        let (start, span) = (self.next_look.get(), self.span.get());
-        self.next_look.set((start + LOOKS_MAX) % span.max(1));
-        let looked_at = (start..start + LOOKS_MAX.min(span)).map(|at| at % span);
+        let looked_at = self.next_places(LOOKS_MAX);
         let resting = looked_at
             .filter_map(|at| places.get(at))
             .filter(|it| it.has_rested(now) && is_meant(it));
-        let Some(longest) = resting.min_by_key(|it| it.moved.get()) else {
-            return false;
-        };
-        if longest.is_silent.get() && longest.watchdog.closer().has_unread() {
-            // Its first request has just arrived.
-            longest.moved(now);
+        let longest = resting.min_by_key(|it| it.moved.get());
+        longest.is_some_and(|it| self.end_idle(it, now))
+    }
+
+    /// Up to `count` places, from where the last search has ended.
+    fn next_places(&self, count: usize) -> impl Iterator<Item = usize> {
+        let (start, span) = (self.next_look.get(), self.span.get());
+        self.next_look.set((start + count) % span.max(1));
+        (start..start + count.min(span)).map(move |at| at % span)
+    }
+
+    /// Closes an idle connection. Returns false if it stays, because its first request has just arrived.
+    fn end_idle(&self, connection: &ApiConnection, now: Duration) -> bool {
+        if connection.is_silent.get() && connection.watchdog.closer().has_unread() {
+            connection.moved(now);
             return false;
         }
-        longest.watchdog.closer().discard();
-        longest.end();
+        connection.watchdog.closer().discard();
+        connection.end();
         bump(&self.counts.displaced, 1);
         true
     }
@@ -530,8 +531,8 @@ const WINDOWS_MAX: usize = 64;
 /// Pause between two searches for idle connections, while there is no room for another connection.
 const ROOM_PAUSE: Duration = Duration::from_millis(20);
 
-/// A shard waits for the spare threads to make room for at most so many of these pauses.
-const SPARE_PASSES_MAX: usize = 10;
+/// A shard waits so long for the answers to a survey, so that a stalled thread cannot block its accepts.
+const SURVEY_DEADLINE: Duration = Duration::from_millis(200);
 
 /// Connections in a group that is searched for an idle one.
 const LOOKS_MAX: usize = 16;

@@ -14,7 +14,7 @@ use monoio::time;
 use proto::server_tls::ServerTls;
 
 use super::connection::{ApiConnection, Origin, Protocol};
-use super::connections::ApiConnections;
+use super::connections::{ApiConnections, IdleClient};
 use super::resp::written::Written;
 use super::resp::{MovedSession, Session};
 use super::session;
@@ -34,8 +34,10 @@ type Inbox = (flume::Sender<Arrival>, flume::Receiver<Arrival>);
 
 enum Arrival {
     Connection(Box<Moving>),
-    /// This shard cannot accept a connection until idle ones are closed.
-    Crowding(u8),
+    /// A shard has no room for new connections, and asks for the longest-idle clients.
+    Survey(flume::Sender<Vec<IdleClient>>),
+    /// The shard has chosen this client to make room.
+    Displace(IdleClient),
 }
 
 /// A connection between two threads.
@@ -103,11 +105,20 @@ impl Moves {
         }
     }
 
-    /// Asks a thread to close idle connections, so that `shard` can accept new ones.
-    pub(super) fn tell_crowding(&self, thread: u8, shard: u8) {
-        if self.inboxes.0[usize::from(thread)].0.is_empty() {
-            self.inboxes.send(thread, Arrival::Crowding(shard));
+    /// Asks the first `threads` for their longest-idle clients. The channel ends with the last answer.
+    pub(super) fn survey(&self, threads: u8) -> flume::Receiver<Vec<IdleClient>> {
+        let (reply, answers) = flume::unbounded();
+        for thread in 0..threads {
+            if self.inboxes.0[usize::from(thread)].0.len() < SURVEYS_MAX {
+                self.inboxes.send(thread, Arrival::Survey(reply.clone()));
+            }
         }
+        answers
+    }
+
+    /// Asks the thread of a client to close it.
+    pub(super) fn displace(&self, client: IdleClient) {
+        self.inboxes.send(client.thread, Arrival::Displace(client));
     }
 }
 
@@ -164,7 +175,11 @@ impl ApiConnections {
         {
             match arrival {
                 Arrival::Connection(moving) => self.adopt(*moving),
-                Arrival::Crowding(shard) => self.ease_crowding(shard),
+                Arrival::Survey(reply) => {
+                    // The shard may have stopped waiting.
+                    let _ = reply.send(self.longest_idle());
+                }
+                Arrival::Displace(client) => self.displace_chosen(client),
             }
         }
     }
@@ -306,3 +321,6 @@ impl ApiConnection {
 
 /// A receive and the send of its answers take about as long as the requests in so many bytes.
 const RECEIVE_WORK: u64 = 512;
+
+/// A thread that stands still gets no further survey once its inbox is this long.
+const SURVEYS_MAX: usize = 1024;

@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use files::config::Config;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use storage::wal::settings::SyncPolicy;
+use tokio::sync::Notify;
 
 use crate::limits::{
     ACCEPTS_PER_TURN, API_CONNECTIONS_MAX, DISK_FILES_MAX, HTTP_PLACES_RESERVED, LINKS_MAX,
@@ -36,6 +37,8 @@ struct ClientFiles {
     /// The connections for which the node has files. Each takes two.
     places: usize,
     open: AtomicUsize,
+    /// Notified when a connection closes on any thread.
+    closed: Notify,
     /// The files that the HTTP port has borrowed.
     lent: AtomicUsize,
 }
@@ -64,6 +67,7 @@ impl ConnectionsMax {
             files: Arc::new(ClientFiles {
                 places: quarter,
                 open: AtomicUsize::new(0),
+                closed: Notify::new(),
                 lent: AtomicUsize::new(0),
             }),
         }
@@ -80,6 +84,24 @@ impl ConnectionsMax {
 
     pub(crate) fn note_closed(&self) {
         self.files.open.fetch_sub(1, Relaxed);
+        self.files.closed.notify_waiters();
+    }
+
+    /// The connections that the node has to close before it accepts further ones.
+    pub(crate) fn excess(&self) -> usize {
+        (self.open() + self.accepted_at_once()).saturating_sub(self.api)
+    }
+
+    /// Waits until there is no excess.
+    pub(crate) async fn room(&self) {
+        loop {
+            // The wait begins before the check, so that it misses no close on another thread.
+            let closed = self.files.closed.notified();
+            if self.excess() == 0 {
+                return;
+            }
+            closed.await;
+        }
     }
 
     /// The part of [`ConnectionsMax::api`] by which one shard paces its accepts.

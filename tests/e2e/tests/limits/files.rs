@@ -1,6 +1,8 @@
 //! A node under a low limit of open files: it does not start if that is too low even for an empty log, and otherwise
 //! makes room for new clients.
 
+use std::io::ErrorKind;
+
 use harness::certs::Authority;
 use harness::deadline::{self, secs};
 use harness::resp::{Client, Reply};
@@ -85,4 +87,59 @@ fn idle_clients_of_spare_threads_make_room_for_new_ones() {
         idle.extend(new);
     }
     assert!(node.metric("chordite_api_displaced_total") >= 16);
+}
+
+/// Regression: a shard closed its own idle clients first, although other threads had older ones.
+#[test]
+fn the_longest_idle_client_of_all_threads_makes_room() {
+    let Some(prlimit) = &skip::find("prlimit") else {
+        return;
+    };
+    let _permit = Permit::take(2);
+    let settings = ["shards = 2", "threads = 4", "balancing = spare"];
+    let plan = settings.into_iter().fold(Plan::local("files"), Plan::set);
+    plan.write(&Authority::create("files"));
+    let mut node = plan.clone().start_under(prlimit, &["--nofile=512:512"]);
+    node.wait_ready();
+    let node = node.handle();
+    let on_shards_and_spares = || {
+        let page = node.page("/metrics").body;
+        let mut threads = http_client::metrics::values(&page, "chordite_thread_connections");
+        let on_shards = threads.by_ref().take(2).sum::<f64>();
+        [on_shards, threads.sum()].map(|it| it as usize)
+    };
+    let dial = || Client::dial(plan.resp());
+
+    // A client that sends requests moves to a spare thread, and a silent one stays on the shard that has accepted it.
+    let (mut old, mut counts) = (Vec::new(), [0, 0]);
+    for is_moved in [true, false].repeat(8) {
+        let mut client = dial();
+        counts[usize::from(is_moved)] += 1;
+        deadline::until("the client is on its thread", secs(60), || {
+            if is_moved {
+                let reply = client.ask(&[&["PING"][..]; 200]);
+                assert_eq!(reply.ok(), Some(Reply::Text("PONG".into())));
+            }
+            (on_shards_and_spares() == counts).then_some(())
+        });
+        old.push(client);
+    }
+    // A client that has sent requests counts as idle after a second.
+    deadline::pass(secs(1));
+
+    // The node has places for 64 clients, and keeps 16 of them free.
+    let mut new = Vec::from_iter((old.len()..48).map(|_| dial()));
+    for (number, client) in (1..).zip(&mut old) {
+        new.push(dial());
+        deadline::until("one more client has made room", secs(60), || {
+            let is_displaced = node.metric("chordite_api_displaced_total") == number;
+            (is_displaced && on_shards_and_spares().iter().sum::<usize>() == 48).then_some(())
+        });
+        let error = client.receive().unwrap_err();
+        let is_closed = matches!(
+            error.kind(),
+            ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset
+        );
+        assert!(is_closed, "old client {number} is still open: {error}");
+    }
 }
