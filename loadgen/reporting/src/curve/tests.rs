@@ -64,6 +64,29 @@ fn a_value_has_the_median_of_its_rounds_and_one_lower_bound_makes_it_one() {
     assert_eq!(screen[..wanted.len()], wanted);
 }
 
+/// Regression: the table took the modes of a value from its first round, so a value could vanish.
+#[test]
+fn a_value_keeps_its_rows_if_its_first_round_or_every_round_has_no_figures() {
+    let mut curve = curve(&RUNS[..3]);
+    curve.percentiles = vec![50.0];
+    curve.points[0].lines.clear();
+    curve.points[1].lines.clear();
+    let times = curve.points[2].lines[0].times.clone();
+    curve.points[2].lines = Vec::from(["iterative", "recursive"].map(|mode| point::Line {
+        mode: Some(mode.to_owned()),
+        times: times.clone(),
+        hops_mean: None,
+    }));
+    let rows = curve.rows(&rounds::by_value(&curve.points));
+    let wanted = [
+        "interval answered/s mode p50 failed result",
+        "slow 0 iterative 1 ms 0.00 % PASSED",
+        "slow 0 recursive 1 ms 0.00 % PASSED",
+        "a/b 0 - - 0.00 % PASSED",
+    ];
+    assert_eq!(Vec::from_iter(rows.iter().map(|it| it.join(" "))), wanted);
+}
+
 #[test]
 fn only_rounds_that_differ_get_error_bars_and_the_latency_stands_over_the_bytes() {
     let folder = tempfile::tempdir().unwrap();

@@ -648,6 +648,38 @@ fn a_lone_host_steps_its_slots_in_portions_when_others_return() {
     assert!(node.replica.steps() - before >= 1_000);
 }
 
+/// Regression: a founder's copies counted as live only after their next step, so its claims with ranks asked every
+/// host that joined meanwhile. The first mend also counted a slot in doubt, which may lack records.
+#[test]
+fn a_founder_counts_the_copy_of_a_known_slot_as_live_before_its_next_step() {
+    let is_live_after = |mut node: TestHost, founding| {
+        let Replica { slots, host, .. } = &mut node.replica;
+        host.rules.set_memberships(Some(1));
+        let (state, mut cx) = slots.open(node.slot, host, &mut node.records, node.now);
+        assert!(!state.is_live());
+        state.begin_memberships(founding, 0, &mut cx);
+        state.is_live()
+    };
+    let owner = || {
+        let mut node = TestHost::at(0);
+        node.answer_claims();
+        node
+    };
+    assert!(is_live_after(owner(), Some(1)));
+    assert!(!is_live_after(owner(), None), "it is no founder");
+    assert!(!is_live_after(TestHost::new(), Some(1)), "it is a replica");
+
+    let mut node = TestHost::at(0);
+    let (replica, records) = (&mut node.replica, &mut node.records);
+    replica.set_doubt_rules(DoubtRules::standard(true));
+    replica.begin_memberships(1, false, records, node.now);
+    let end = node.now.mono + Duration::from_secs(20);
+    while node.replica.slots.doubtful.iter().next().is_none() {
+        assert!(node.wait(end), "a claim without answers ends in doubt");
+    }
+    assert!(!is_live_after(node, Some(1)), "the slot is in doubt");
+}
+
 fn claim(vnode: u16, clock: u64, at_ms: u64) -> Request {
     Request::Claim {
         vnode,
