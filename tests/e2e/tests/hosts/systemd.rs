@@ -1,14 +1,10 @@
-//! The guide under real systemd. Each host is an empty Debian system in systemd-nspawn, whose sshd admits
-//! only a user with sudo. The test's own commands enter a host as `root@HOST`, past that sshd.
+//! The guide under real systemd and sshd.
 
-use std::fs;
-use std::path::Path;
+mod accidents;
+mod machines;
 
-use harness::deadline::{self, secs};
-use harness::process::Process;
 use harness::test_slots::Permit;
-use harness::{binaries, namespace, released, skip};
-use rustix::process::Signal;
+use harness::{released, skip};
 
 use super::procedures::counter::{Counter, with_password};
 use super::shells::{Hosts, blocks, document};
@@ -16,18 +12,7 @@ use super::shells::{Hosts, blocks, document};
 #[test]
 #[ignore = "long: five Debian systems"]
 fn the_guide_leads_from_empty_hosts_to_a_ring_in_service() {
-    let tools = [
-        "systemd-nspawn",
-        "mmdebstrap",
-        "lintian",
-        "dpkg-shlibdeps",
-        "ssh",
-        "faketime",
-    ];
-    if !namespace::are_available()
-        || tools.map(skip::find).contains(&None)
-        || !skip::has_module("redis")
-    {
+    if !machines::can_boot() || !skip::has_module("redis") {
         return;
     }
     let Some(old_program) = released::chordite() else {
@@ -35,14 +20,15 @@ fn the_guide_leads_from_empty_hosts_to_a_ring_in_service() {
     };
     let _permit = Permit::whole_machine();
     let hosts = Hosts::new("systemd", 5);
-    let _machines = boot(&hosts);
+    let _machines = machines::boot(&hosts, 5);
     let pages = ["INSTALLING", "OPERATING", "SECURITY"];
     let mut operator = Operator {
         hosts: &hosts,
         manual: pages.map(|it| document(&format!("docs/{it}.md"))).concat(),
         counter: Counter::default(),
     };
-    package(&hosts, &old_program);
+    machines::package(&hosts);
+    machines::package_release(&hosts, &old_program);
 
     hosts.sh("cp old.deb chordite.deb");
     let said = operator.follow("## Three hosts", 0, 2);
@@ -122,7 +108,7 @@ impl Operator<'_> {
         let block = &blocks(&self.manual, heading)[block];
         let commands = block.lines().filter(|it| !it.starts_with("old="));
         assert!(commands.count() <= commands_max, "{block}");
-        self.run(&format!("yes | {{\n{block}}}"))
+        self.run(&format!("at_terminal='answering y'\n{block}"))
     }
 
     fn run(&mut self, commands: &str) -> String {
@@ -260,7 +246,8 @@ const OUTSIDE: &str = r#"
     for host in 2 1 4 5; do ssh root@10.77.0.$host chordite ready --level --wait 120s; done
     same "$($on chordite get 7)" 7
     $on cat 10.77.0.2/node.ini > chordite-ring/10.77.0.2/node.ini
-    chordite deploy | grep -F '[1/1] 10.77.0.1: install the bundle (log_level), and reload'
+    fails 2 'has not deployed the present log_level on 10.77.0.1' chordite deploy
+    chordite deploy --yes | grep -F '[1/1] 10.77.0.1: install the bundle (log_level), and reload'
 "#;
 
 /// The steps by hand, on the host that has left.
@@ -290,129 +277,4 @@ const SLOW_LEAVE: &str = r#"
     while $on systemctl -q is-active chordite; do sleep 0.2; done
     same "$($on systemctl show -p NRestarts,Result chordite | sort | xargs)" 'NRestarts=0 Result=success'
     for host in 1 2 5; do ssh root@10.77.0.$host chordite ready --level --wait 120s; done
-"#;
-
-/// Packages the programs under test as `new.deb` and `chordite.tar.gz`, and a release as `old.deb`.
-fn package(hosts: &Hosts, old_program: &Path) {
-    let root = binaries::workspace_dir().display();
-    let old = old_program.parent().expect("a folder").display();
-    let online = online();
-    hosts.sh(&format!(
-        "programs=$(dirname \"$(command -v chordite)\")
-         {online} '{root}/deploy/package' \"$programs\"
-         cp '{root}/target/dist/chordite.deb' new.deb
-         cp '{root}/target/dist/chordite.tar.gz' .
-         lintian --allow-root --fail-on error new.deb
-
-         mkdir released
-         cp '{old}/chordite' \"$programs\"/loadgen \"$programs\"/loadgen-check \"$programs\"/bench released
-         PATH=$PATH:'{root}/target/tools/bin' SOURCE_DATE_EPOCH=1700000000 {online} '{old}/deploy/package' released
-         cp '{old}/target/dist/chordite.deb' old.deb"
-    ));
-}
-
-/// Runs the command that follows in the network of the test itself, for its downloads.
-fn online() -> String {
-    format!("nsenter --net=/proc/{}/ns/net", std::process::id())
-}
-
-fn boot(hosts: &Hosts) -> [Machine; 5] {
-    let ssh = skip::find("ssh").expect("the test has looked for it");
-    let ssh = SSH.replace("SYSTEM_SSH", &ssh.display().to_string());
-    for (name, script) in [("programs/ssh", ssh.as_str()), ("programs/scp", SCP)] {
-        fs::write(hosts.dir.join(name), script).expect("the work folder is writable");
-    }
-    hosts.sh(&format!(
-        ". /etc/os-release; chmod +x programs/ssh
-         {} mmdebstrap --quiet --variant=essential --include=systemd,openssh-server,sudo,iproute2 $VERSION_CODENAME debian
-         {ACCOUNTS}",
-        online()
-    ));
-    [0, 1, 2, 3, 4].map(|host| {
-        let (name, address) = (hosts.switch.name(host), hosts.switch.address(host));
-        let start = format!(
-            "echo $$ > {address}.pid
-             exec systemd-nspawn --boot --register=no --keep-unit --console=pipe -M {name} -D {address}.root \
-               --network-namespace-path=/run/netns/{name}"
-        );
-        let machine = Machine::start(hosts, &name, &start);
-        let ask = format!("ssh root@{address} systemctl is-active multi-user.target");
-        deadline::until("the host has booted", secs(120), || (hosts.shell(0, &hosts.dir, &ask).wait(secs(30)).code == Some(0)).then_some(()));
-        machine
-    })
-}
-
-/// A running system, in a cgroup of its own below that of the test.
-struct Machine(Process);
-
-impl Machine {
-    fn start(hosts: &Hosts, name: &str, command: &str) -> Self {
-        Self(Process::start_with(
-            "sh".as_ref(),
-            &["-ec", IN_CGROUP, name, command],
-            |sh| {
-                sh.current_dir(&hosts.dir);
-            },
-        ))
-    }
-}
-
-impl Drop for Machine {
-    fn drop(&mut self) {
-        if self.0.status().is_none() {
-            self.0.signal(Signal::TERM);
-            deadline::within(secs(90), || self.0.status());
-        }
-    }
-}
-
-const IN_CGROUP: &str = r#"
-    own() { sed -n "s/^[0-9]*:$1://p" /proc/self/cgroup; }
-    groups=/sys/fs/cgroup$(own '')/$0
-    if [ -d /sys/fs/cgroup/systemd ]; then
-      groups=/sys/fs/cgroup/systemd$(own name=systemd)/$0
-      [ ! -d /sys/fs/cgroup/unified ] || groups="$groups /sys/fs/cgroup/unified$(own '')/$0"
-    fi
-    mkdir $groups
-    trap 'find $groups -depth -type d -delete' EXIT
-    setpriv --pdeathsig TERM sh -ec "for group in $groups; do echo 0 > \$group/cgroup.procs; done; $1" &
-    trap 'kill $!' TERM
-    wait $! || wait $!
-"#;
-
-/// The user `ops` has sudo and `guest` has not. The fourth host is behind a jump host.
-const ACCOUNTS: &str = r#"
-    ssh-keygen -q -t ed25519 -N '' -f identity
-    for user in ops guest; do
-      chroot debian useradd --create-home --password '*' $user
-      install -D -m 644 identity.pub debian/home/$user/.ssh/authorized_keys
-    done
-    echo 'ops ALL=(ALL) NOPASSWD: ALL' > debian/etc/sudoers.d/ops
-    printf 'PermitRootLogin no\nPasswordAuthentication no\n' > debian/etc/ssh/sshd_config.d/test.conf
-    echo 'echo Welcome' >> debian/etc/bash.bashrc
-    for host in 1 2 3 4 5; do
-      cp -a debian 10.77.0.$host.root
-      echo "10.77.0.$host $(cat debian/etc/ssh/ssh_host_ed25519_key.pub)" >> known_hosts
-    done
-    printf '%s\n' 'User ops' "IdentityFile $PWD/identity" "UserKnownHostsFile $PWD/known_hosts" 'BatchMode yes' \
-      'Host 10.77.0.4' 'ProxyJump 10.77.0.2' > ssh_config
-"#;
-
-const SSH: &str = r#"#!/bin/sh
-set -e
-[ "${1%@*}" = root ] || exec SYSTEM_SSH -F "$(dirname "$0")/../ssh_config" "$@"
-nspawn=$(cat "$(dirname "$0")/../${1#*@}.pid"); shift
-init=$(tr -d ' ' < /proc/$nspawn/task/$nspawn/children)
-[ "$(cat /proc/$init/comm)" = systemd ]
-exec nsenter -a -t $init env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin sh -ec "cd /root; $*"
-"#;
-
-const SCP: &str = r#"#!/bin/sh
-set -e
-for to; do :; done
-folder=${to#*:}
-while [ $# -gt 1 ]; do
-  [ "$1" = -r ] || tar -c -C "$(dirname "$1")" "$(basename "$1")" | ssh "${to%%:*}" tar -x -C "${folder:-.}"
-  shift
-done
 "#;

@@ -59,7 +59,8 @@ def connect(url, host):
 
 
 def steps():
-    lines = Path("progress").read_text().splitlines()
+    # The answer to a question is not echoed, and neither is its line end.
+    lines = Path("progress").read_text().replace("[y/N] ", "\n").splitlines()
     return [line for line in lines if line.startswith("[")]
 
 
