@@ -152,8 +152,27 @@ pub async fn page() -> impl IntoResponse {
         (header::CONTENT_SECURITY_POLICY, policy),
         (header::REFERRER_POLICY, "no-referrer"),
     ];
-    (head, include_str!("admin/page.html"))
+    (head, PAGE)
 }
+
+/// The scripts share their names. The last one starts the page.
+const PAGE: &str = concat!(
+    include_str!("admin/page.html"),
+    "<script type=\"module\">\n",
+    include_str!("admin/page/elements.js"),
+    include_str!("admin/page/units.js"),
+    include_str!("admin/page/requests.js"),
+    include_str!("admin/page/nodes.js"),
+    include_str!("admin/page/circle.js"),
+    include_str!("admin/page/headline.js"),
+    include_str!("admin/page/tables.js"),
+    include_str!("admin/page/changes.js"),
+    include_str!("admin/page/values.js"),
+    include_str!("admin/page/keys.js"),
+    include_str!("admin/page/fleet.js"),
+    include_str!("admin/page/polls.js"),
+    "</script>\n",
+);
 
 /// The description of all pages for programs.
 async fn openapi() -> impl IntoResponse {

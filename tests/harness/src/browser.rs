@@ -13,6 +13,11 @@ use crate::ports;
 use crate::process::Process;
 use crate::skip;
 
+/// The key Enter, as WebDriver encodes it.
+pub const ENTER: &str = "\u{e007}";
+/// The key Escape.
+pub const ESCAPE: &str = "\u{e00c}";
+
 /// A browser with one open page.
 pub struct Browser {
     _driver: Process,
@@ -44,13 +49,6 @@ impl Browser {
         let id = session["sessionId"].as_str().expect("a session has an id");
         browser.session = format!("/session/{id}");
         Some(browser)
-    }
-
-    /// Adds a header to all requests from now on.
-    pub fn add_header(&self, name: &str, value: &str) {
-        let headers = json!({ "headers": { name: value } });
-        self.order("Network.enable", &json!({}));
-        self.order("Network.setExtraHTTPHeaders", &headers);
     }
 
     /// Writes a picture of the whole page to a file, for people who look into a failed test.
@@ -108,9 +106,69 @@ impl Browser {
         self.tell("/execute/sync", &json!({ "script": script, "args": [] }))
     }
 
+    /// The text of the element with this CSS selector. It is empty if there is no such element.
+    #[must_use]
+    pub fn text(&self, selector: &str) -> String {
+        let text = self.run_at(selector, "return element?.textContent");
+        text.as_str().unwrap_or_default().to_owned()
+    }
+
+    /// The content of the field with this CSS selector.
+    #[must_use]
+    pub fn value(&self, selector: &str) -> String {
+        let value = self.run_at(selector, "return element.value");
+        value.as_str().expect("a field").to_owned()
+    }
+
+    /// Whether the first element with this CSS selector has the focus.
+    #[must_use]
+    pub fn has_focus(&self, selector: &str) -> bool {
+        self.run_at(selector, "return element === document.activeElement") == true
+    }
+
+    /// Waits until the text of the element with this CSS selector contains `part`.
+    pub fn wait_text(&self, selector: &str, part: &str) {
+        let found = deadline::within(secs(30), || {
+            self.text(selector).contains(part).then_some(())
+        });
+        assert!(
+            found.is_some(),
+            "timed out waiting for {part:?} in {selector}; the page has:\n{}",
+            self.run("return document.body.innerText")
+        );
+    }
+
     /// Clicks the element with this CSS selector.
     pub fn click(&self, selector: &str) {
         self.tell(&format!("{}/click", self.find(selector)), &json!({}));
+    }
+
+    /// Sends one click of a series. The second click of a double click has the `count` 2.
+    pub fn click_in_series(&self, selector: &str, count: u32) {
+        let centre = "element.scrollIntoView({ block: 'nearest' });
+            const { x, y, width, height } = element.getBoundingClientRect();
+            return [x + width / 2, y + height / 2]";
+        let centre = self.run_at(selector, centre);
+        for kind in ["mousePressed", "mouseReleased"] {
+            let event = json!({
+                "type": kind, "x": centre[0], "y": centre[1], "button": "left", "clickCount": count,
+            });
+            self.order("Input.dispatchMouseEvent", &event);
+        }
+    }
+
+    /// Presses keys, wherever the focus is.
+    pub fn press(&self, keys: &str) {
+        let stroke = |key| ["keyDown", "keyUp"].map(|kind| json!({ "type": kind, "value": key }));
+        let strokes = Vec::from_iter(keys.chars().flat_map(stroke));
+        let keyboard = json!({ "type": "key", "id": "keyboard", "actions": strokes });
+        self.tell("/actions", &json!({ "actions": [keyboard] }));
+    }
+
+    /// Empties the field with this CSS selector, and types a text into it.
+    pub fn fill(&self, selector: &str, text: &str) {
+        self.tell(&format!("{}/clear", self.find(selector)), &json!({}));
+        self.write(selector, text);
     }
 
     /// Types a text into the element with this CSS selector.
@@ -126,6 +184,14 @@ impl Browser {
         let lines = lines.as_array().cloned().unwrap_or_default();
         let errors = lines.iter().filter(|line| line["level"] == "SEVERE");
         errors.map(|line| line["message"].to_string()).collect()
+    }
+
+    /// Runs a script in which `element` is the first one with this CSS selector.
+    fn run_at(&self, selector: &str, script: &str) -> Value {
+        let selector = json!(selector);
+        self.run(&format!(
+            "const element = document.querySelector({selector}); {script}"
+        ))
     }
 
     fn find(&self, selector: &str) -> String {

@@ -1,12 +1,15 @@
 //! The page for browsers, in a real one.
 
+mod password;
+mod values;
+
 use std::net::SocketAddr;
 
-use harness::browser::Browser;
+use harness::browser::{Browser, ENTER};
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::http;
-use proto::id::Id;
+use rustix::process::Signal;
 
 use crate::redis::{connect, run};
 
@@ -19,10 +22,6 @@ fn wait_for(browser: &Browser, what: &str, script: &str) {
 fn value(admin: SocketAddr) -> (u16, String) {
     let reply = http::get(admin, "/kv/fruit%20salad", secs(10)).expect("an answer");
     (reply.status, reply.body)
-}
-
-fn said(text: &str) -> String {
-    format!("return document.getElementById('said').textContent.includes('{text}')")
 }
 
 #[test]
@@ -47,13 +46,12 @@ fn the_page_shows_the_ring_and_changes_values() {
     browser.write("#name", "fruit salad");
     browser.write("#value", "apple");
     browser.click("#write");
-    wait_for(&browser, "the value is stored", &said("stored 5 bytes"));
+    browser.wait_text("#said", "stored 5 bytes");
     assert_eq!(value(ring.nodes[1].admin), (200, "apple".into()));
     let way = "return document.querySelectorAll('#ring .way').length === 1";
     wait_for(&browser, "the page shows the way to the owner", way);
-    // This is the key Enter, as WebDriver encodes it.
-    browser.write("#name", "\u{e007}");
-    wait_for(&browser, "the value is read", &said("read 5 bytes"));
+    browser.write("#name", ENTER);
+    browser.wait_text("#said", "read 5 bytes");
     assert_eq!(
         run(&mut connect(ring.nodes[1].resp), "MSET fruit<b> 1 other 2"),
         "OK"
@@ -64,19 +62,22 @@ fn the_page_shows_the_ring_and_changes_values() {
     let listed = format!("return {names}.sort().join() === 'fruit salad,fruit<b>'");
     wait_for(&browser, "the page lists the keys", &listed);
     browser.click("#delete");
-    wait_for(&browser, "the value is deleted", &said("deleted"));
+    browser.wait_text("#said", "deleted");
     assert_eq!(value(ring.nodes[2].admin).0, 404);
     assert_eq!(browser.errors(), [""; 0]);
 
+    // The focus is on the arc of a node that goes away.
+    browser.write(&format!(".arc[data-node='{}']", ring.nodes[2].p2p), ENTER);
     ring.kill(2);
     wait_for(&browser, "the page shows two owners", &has_nodes(2));
+    assert!(browser.has_focus("#ring .arc"));
     let name = &ring.nodes[2].p2p;
-    let told =
-        format!("return document.getElementById('events').textContent.includes('{name} is gone')");
-    wait_for(&browser, "the page tells which node is gone", &told);
-    let down =
-        format!("return document.getElementById('doubt').innerText.includes('{name} is down')");
-    wait_for(&browser, "the page warns of the missing node", &down);
+    browser.wait_text("#events", &format!("{name} is down"));
+    browser.wait_text("#doubt:not([hidden])", &format!("{name} is down"));
+    browser.wait_text(
+        "#state",
+        "2 of 3 nodes are ready; 1 is down; copies may be missing",
+    );
     let left = "return document.getElementById('nodes').innerText.includes('2 of 3 left') && !document.body.innerText.includes('complete')";
     wait_for(&browser, "the page counts the copies that are left", left);
 }
@@ -143,66 +144,6 @@ fn the_page_shows_the_figures_of_every_node() {
 
 #[test]
 #[ignore = "long: a browser"]
-fn the_page_asks_for_a_password_and_keeps_it() {
-    let Some(browser) = Browser::start() else {
-        return;
-    };
-    let password = "s\u{e9}same";
-    let hash = Id::digest(&[password.as_bytes()]);
-    let ring = RingBuilder::new(1)
-        .set(&[&format!("requirepass=ann:write:{hash}")])
-        .dev();
-    // Only clients on the node's own host need no password. Those of a proxy may be elsewhere.
-    browser.add_header("X-Forwarded-For", "192.0.2.1");
-    browser.open(&format!("http://{}/", ring.nodes[0].admin));
-    browser.write("#name", "fruit salad");
-    browser.write("#value", "apple");
-    browser.click("#write");
-    let asks = |why: &str| {
-        let dialog = "const login = document.getElementById('login')";
-        format!("{dialog}; return login.open && login.textContent.includes('{why}')")
-    };
-    wait_for(&browser, "the page asks", &asks("wants a password"));
-    browser.write("#password", "wrong");
-    browser.click("#enter");
-    wait_for(&browser, "it asks again", &asks("does not know"));
-    browser.write("#password", password);
-    browser.click("#enter");
-    wait_for(&browser, "the value is stored", &said("stored 5 bytes"));
-    assert_eq!(value(ring.nodes[0].admin), (200, "apple".into()));
-    browser.click("#read");
-    wait_for(&browser, "the value is read", &said("read 5 bytes"));
-}
-
-#[test]
-#[ignore = "long: a browser"]
-fn the_page_at_the_tls_port_shows_the_ring_after_the_password() {
-    let Some(browser) = Browser::start() else {
-        return;
-    };
-    let (port, hash) = (harness::ports::reserve(1), Id::digest(&[b"secret"]));
-    let settings = format!("http_address = 127.0.0.1:{port}\nrequirepass = ann:read:{hash}");
-    let _node = RingBuilder::new(1)
-        .named("far")
-        .set(&[&settings, "client_cert = cert.pem", "client_key = key.pem"])
-        .single();
-    browser.open(&format!("https://127.0.0.1:{port}/"));
-    wait_for(
-        &browser,
-        "the page asks",
-        "return document.getElementById('login').open",
-    );
-    browser.write("#password", "secret");
-    browser.click("#enter");
-    wait_for(
-        &browser,
-        "the ring",
-        "return document.body.innerText.includes('ring far')",
-    );
-}
-
-#[test]
-#[ignore = "long: a browser"]
 fn the_page_shows_slots_in_doubt_until_their_hosts_are_back() {
     let Some(browser) = Browser::start() else {
         return;
@@ -225,4 +166,71 @@ fn the_page_shows_slots_in_doubt_until_their_hosts_are_back() {
         "the doubt ends",
         &format!("return {banner}.hidden"),
     );
+}
+
+/// The page of a paused node stayed "ready", and a read hung without a word.
+#[test]
+#[ignore = "long: a browser"]
+fn old_data_are_marked_until_the_node_answers_again() {
+    let Some(browser) = Browser::start() else {
+        return;
+    };
+    let mut ring = RingBuilder::new(1).dev();
+    browser.open(&format!("http://{}/", ring.nodes[0].admin));
+    let wait_fresh = || {
+        browser.wait_text("#state", "1 of 1 node is ready");
+        assert_eq!(browser.text("[data-old]"), "");
+    };
+    let wait_old = || {
+        deadline::until("the data are marked", secs(8), || {
+            browser.text("#state").contains("are old").then_some(())
+        });
+        let shown = browser.text("#state") + &browser.text("#hosts[data-old]");
+        assert!(shown.contains("records"), "{shown}");
+        assert!(
+            !shown.contains("ready") && !shown.contains("complete"),
+            "{shown}"
+        );
+    };
+    wait_fresh();
+    browser.write("#name", "fruit");
+
+    ring.pause(0);
+    wait_old();
+    browser.click("#read");
+    browser.click("#list");
+    for text in ["Waiting for the node", "timed out"] {
+        browser.wait_text("#said", text);
+        browser.wait_text("#listed", text);
+    }
+    browser.click("#write");
+    browser.wait_text("#said", "timed out; the key may or may not have changed");
+    ring.signal(0, Signal::CONT);
+    wait_fresh();
+
+    ring.stop(0);
+    wait_old();
+    ring.restart(0);
+    wait_fresh();
+}
+
+/// A silent node leaves the ring seconds before it counts as down.
+#[test]
+#[ignore = "long: a browser"]
+fn a_ring_with_a_silent_node_never_looks_whole() {
+    let Some(browser) = Browser::start() else {
+        return;
+    };
+    let ring = RingBuilder::new(3).dev();
+    browser.open(&format!("http://{}/", ring.nodes[0].admin));
+    browser.wait_text("#state", "3 of 3 nodes are ready.");
+    ring.pause(2);
+    deadline::until("the page counts the copies", secs(60), || {
+        let (state, events) = (browser.text("#state"), browser.text("#events"));
+        assert!(!state.contains("of 2 nodes"), "{state}");
+        assert!(!events.contains("complete"), "{events}");
+        events.contains("2 of 3 left").then_some(())
+    });
+    ring.signal(2, Signal::CONT);
+    browser.wait_text("#events li", "all copies are complete");
 }
