@@ -6,6 +6,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use files::ca::{CA_CERT_FILE, CERT_FILE, KEY_FILE};
+use files::config::keys::Section;
 use files::config::{Config, edit, keys};
 use files::exit::Exit;
 use files::whole_file;
@@ -28,6 +29,7 @@ pub(crate) const FILES: [&str; 5] = [
     PASSWORD_FILE,
 ];
 pub(crate) const EXPECT: &str = "bootstrap_expect";
+pub(crate) const USERS: &str = "requirepass";
 pub(crate) const DISK_KEY: &str = "encryption_key_file";
 pub(crate) const PREVIOUS_DISK_KEY: &str = "encryption_previous_key_file";
 
@@ -40,6 +42,21 @@ pub(crate) fn config(dir: &Path) -> Result<Config, Failure> {
 pub(crate) fn settings(text: &str) -> impl Iterator<Item = (&'static str, &str)> {
     let keys = keys::KEYS.iter();
     keys.filter_map(|key| Some((key.name, edit::value(text, key.name)?)))
+}
+
+/// The comments of a configuration, and the sections of other programs.
+pub(crate) fn other_lines(text: &str) -> String {
+    let is_own = |line: &&str| {
+        let name = line
+            .split('=')
+            .next()
+            .unwrap_or_default()
+            .trim()
+            .to_lowercase();
+        let is_section = |(title, _): &(&str, _)| name == format!("[{title}]");
+        name.is_empty() || keys::find(&name).is_some() || Section::NAMED.iter().any(is_section)
+    };
+    Vec::from_iter(text.lines().filter(|it| !is_own(it))).join("\n")
 }
 
 /// The files of a bundle beside [`FILES`]: the disk keys that its configuration names without a folder.

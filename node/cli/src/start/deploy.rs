@@ -72,7 +72,7 @@ pub(crate) struct Deploy {
     /// Agree to the questions, such as that before a host is removed. Without a terminal, they are refusals otherwise
     #[arg(short, long)]
     yes: bool,
-    /// Agree to found a new, empty ring if all hosts have lost their data, which --yes does not
+    /// Agree to found a new, empty ring in place of one whose hosts have all lost their data, which --yes does not
     #[arg(long)]
     found: bool,
     /// Give up if the ring is not ready for the next step after this time. A retirement may take longer
@@ -133,6 +133,7 @@ impl Deploy {
             let is_done = take(&steps, &mut rollout)?;
             // Only a ring that runs can tell which hosts it misses.
             if is_done && !survey.ring.members.is_empty() {
+                rollout.site.wanted.store_run();
                 return rollout.await_replicas();
             }
             survey = site.survey()?;

@@ -4,7 +4,7 @@ mod outside;
 mod service;
 
 use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ use proto::tls;
 use self::outside::Outside;
 pub(super) use self::service::check_systemd;
 use super::bundle::{self, CONFIG_FILE, FILES, INSTALLED, PASSWORD_FILE, unwritable};
+use super::serve;
 use crate::admin::AdminArgs;
 use crate::failure::Failure;
 use crate::inspect::{doctor, ready};
@@ -115,6 +116,7 @@ impl Install {
         }
         check_systemd(&service::run("systemctl", &["--version"]).unwrap_or_default())?;
         self.missing_disk_keys()?;
+        self.check_data_folder(&config)?;
         let key_of = |dir: &Path| {
             bundle::read(&dir.join(KEY_FILE)).map(|pem| tls::public_key(pem.as_bytes()))
         };
@@ -137,6 +139,28 @@ impl Install {
         Ok((config, outside))
     }
 
+    /// Of two folders with data, the bundle may name the outdated one.
+    fn check_data_folder(&self, config: &Config) -> Result<(), Failure> {
+        let with_data = |config: &Config, bundle: &Path| {
+            let dir = serve::of_service(config.data_dir.as_deref()?, bundle);
+            let id = fs::metadata(dir.join("manifest.json")).ok()?;
+            Some(((id.dev(), id.ino()), dir))
+        };
+        let installed = bundle::config(Path::new(INSTALLED)).ok();
+        let old = installed.and_then(|it| with_data(&it, Path::new(INSTALLED)));
+        match (old, with_data(config, &self.bundle)) {
+            (Some((old_id, old)), Some((new_id, new))) if old_id != new_id => {
+                Err(Failure::usage(format!(
+                    "the bundle changes data_dir from {} to {}, and both have data: correct the bundle, \
+                     or stop the node and rename the outdated folder",
+                    old.display(),
+                    new.display()
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// The disk keys of the bundle that the host lacks. Its own may be the only way to its data.
     fn missing_disk_keys(&self) -> Result<Vec<(PathBuf, Vec<u8>)>, Failure> {
         let mut missing = Vec::new();
@@ -144,7 +168,8 @@ impl Install {
             let (from, to) = (self.bundle.join(name), Path::new(INSTALLED).join(name));
             let key = |file| data::keys::read("the disk key", file);
             let new = key(&from)?;
-            if !to.exists() {
+            // A host without an identity may still have the key of a node that has left.
+            if !to.exists() || !Path::new(INSTALLED).join(KEY_FILE).exists() {
                 missing.push((to, input::bytes(&from).map_err(unwritable(&from))?));
             } else if key(&to)? != new {
                 return Err(Failure::usage(format!(
@@ -164,6 +189,9 @@ impl Install {
             .map_err(unwritable(to))?;
         service::run("chown", &["root:chordite", INSTALLED])?;
         for (file, key) in self.missing_disk_keys()? {
+            if file.exists() {
+                fs::rename(&file, numbered(&file)).map_err(unwritable(&file))?;
+            }
             whole_file::create(&file, &key, PRIVATE).map_err(unwritable(&file))?;
         }
         let may_stay = Identity::of_node(&Config {
@@ -188,10 +216,7 @@ impl Install {
                     continue;
                 }
                 Ok(old) if name == CONFIG_FILE => {
-                    let copy = (1..)
-                        .map(|number| to.join(format!("{name}.~{number}~")))
-                        .find(|it| !it.exists())
-                        .expect("some number is free");
+                    let copy = numbered(&file);
                     bundle::write(&copy, &old, mode)?;
                     print::text(&format!(
                         "the configuration so far is in {}\n",
@@ -204,6 +229,12 @@ impl Install {
         }
         Ok(ca::copy_trust(&self.bundle, to, Keep::Revocations)?)
     }
+}
+
+/// A free name for the earlier contents of a file.
+fn numbered(file: &Path) -> PathBuf {
+    let mut names = (1..).map(|number| PathBuf::from(format!("{}.~{number}~", file.display())));
+    names.find(|it| !it.exists()).expect("some number is free")
 }
 
 fn admin_of(config: &Config) -> AdminArgs {

@@ -239,6 +239,8 @@ const OUTSIDE: &str = r#"
     set_to data_dir '/home/ring data'
     set_to log_file /var/log/chordite/node.log
     $on 'systemctl stop chordite; cp -r /var/lib/chordite "/home/ring data"'
+    fails 2 'both have data' $install
+    $on 'rm -r /var/lib/chordite/*'
     fails 3 'chown -R' $install
     $on 'chown -R chordite: "/home/ring data"'
     $install

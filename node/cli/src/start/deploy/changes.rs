@@ -10,7 +10,7 @@ use proto::identity;
 use super::facts::Facts;
 use super::record::{self, PROGRAM, Record};
 use super::wanted::Bundle;
-use crate::start::bundle::{CONFIG_FILE, EXPECT, FILES, PASSWORD_FILE};
+use crate::start::bundle::{CONFIG_FILE, EXPECT, FILES, PASSWORD_FILE, USERS};
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Change {
@@ -39,7 +39,7 @@ pub(super) struct Installed<'a> {
 
 impl Installed<'_> {
     pub(super) fn source(&self, name: &str) -> Source {
-        let is_setting = name != PROGRAM && !FILES.contains(&name);
+        let is_setting = name == CONFIG_FILE || name != PROGRAM && !FILES.contains(&name);
         let state = record::state(|it| self.facts.text(it), self.facts.text(PROGRAM));
         match self.record {
             // A run may close the founding after it has written the record.
@@ -144,7 +144,7 @@ fn values(key: &str, values: [Option<&str>; 2]) -> [String; 2] {
     values.map(|value| match value {
         None => "(not set)".into(),
         Some("") => "(empty)".into(),
-        Some(users) if key == "requirepass" => {
+        Some(users) if key == USERS => {
             let user = |entry: &str| match Vec::from_iter(entry.splitn(3, ':'))[..] {
                 [name, role @ ("read" | "write" | "admin"), hash] => {
                     format!("{name}:{role}:{}", hide(hash))

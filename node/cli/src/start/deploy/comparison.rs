@@ -27,6 +27,7 @@ impl Site<'_> {
         facts: &Facts,
     ) -> Result<Comparison, Failure> {
         let (history, last) = (&self.wanted.history, self.last_package());
+        let has_package = self.package.kind != Kind::Program;
         let remote = self.remote(bundle.name.host());
         let (record, staged) = (remote.record.clone(), remote.staged.clone());
         let config = facts.text(CONFIG_FILE);
@@ -53,7 +54,9 @@ impl Site<'_> {
             .as_ref()
             .map_or(bundle.data_dir(), |it| it.from.clone());
         let mut next = Record::next(record.as_ref(), history.present(), data_dir);
-        let program = facts.text(PROGRAM);
+        // A program that was installed by hand does not become a deployed one by staying.
+        let is_deployed = has_package || installed.source(PROGRAM) == Source::Folder;
+        let program = facts.text(PROGRAM).filter(|_| is_deployed);
         let new_program = staged.as_ref().map_or(program, |it| Some(&it.program));
         next.states = vec![
             record::state(|it| facts.text(it), program),
@@ -102,15 +105,16 @@ fn change_of_data_folder(
     let configured = configured.map(|it| data_folder::path_in(it, &bundle.name));
     let recorded = installed.record.map(|it| it.data_dir.clone());
     let configured = configured.or(recorded.clone()).unwrap_or(wanted.clone());
-    let recorded = recorded.unwrap_or(configured.clone());
-    if configured == wanted && recorded == wanted {
+    let in_use = facts.text("folder_in_use").map(Into::into);
+    let used = in_use.or(recorded).unwrap_or(configured.clone());
+    if configured == wanted && used == wanted {
         return Ok(None);
     }
     let mut look = |path| Place::look(host, &mut remote.session, path);
     let places = Places {
         wanted: look(&wanted)?,
         configured: look(&configured)?,
-        recorded: look(&recorded)?,
+        used: look(&used)?,
         is_edited: facts.has(CONFIG_FILE) && installed.source(DATA_DIR) != Source::Folder,
         runs: facts.has("runs"),
     };

@@ -15,7 +15,6 @@ pub(super) struct Place {
     /// The device and the inode, because two paths may lead to one folder.
     id: Option<String>,
     pub(super) has_data: bool,
-    is_in_use: bool,
 }
 
 /// The three sides of the comparison.
@@ -23,8 +22,8 @@ pub(super) struct Places {
     pub(super) wanted: Place,
     /// The folder in the host's configuration.
     pub(super) configured: Place,
-    /// The folder in the host's record.
-    pub(super) recorded: Place,
+    /// The folder that the node has open, or else that in the host's record.
+    pub(super) used: Place,
     /// Whether the host's configuration may have been changed there.
     pub(super) is_edited: bool,
     pub(super) runs: bool,
@@ -47,7 +46,6 @@ impl Place {
             path: path.into(),
             id: facts.text("id").map(Into::into),
             has_data: facts.has("has_data"),
-            is_in_use: facts.has("is_in_use"),
         })
     }
 
@@ -60,26 +58,23 @@ impl Places {
     /// The error is the reason for a refusal.
     pub(super) fn change(&self) -> Result<Option<Move>, String> {
         let (wanted, to) = (&self.wanted, &self.wanted.path);
-        let present = if self.configured.is(wanted) {
-            // The operator has followed a move on the host in its bundle.
-            let has_moved = match self.runs {
-                true => wanted.is_in_use,
-                false => wanted.has_data || !self.recorded.has_data,
-            };
-            if has_moved || self.recorded.is(wanted) {
-                return Ok(None);
-            }
-            &self.recorded
-        } else if self.is_edited {
+        let is_configured = self.configured.is(wanted);
+        if !is_configured && self.is_edited {
             return Err(format!(
                 "it has data_dir = {0}, which this folder has not deployed, and its bundle has {to}. To \
                  keep its data, write `data_dir = {0}` into the bundle. Otherwise move the data while \
                  the node is stopped, and correct /etc/chordite/node.ini",
                 self.configured.path
             ));
-        } else {
-            &self.configured
+        }
+        // A stopped node may have been moved by hand since the last run, and its bundle has followed.
+        let present = match self.runs || is_configured && !wanted.has_data && self.used.has_data {
+            true => &self.used,
+            false => &self.configured,
         };
+        if present.is(wanted) {
+            return Ok(None);
+        }
         let from = &present.path;
         if present.has_data && wanted.has_data {
             return Err(format!(
@@ -119,19 +114,18 @@ pub(super) fn path_in(config: &str, name: &NodeName) -> String {
 mod tests {
     use super::*;
 
-    /// Takes the wanted, the configured and the recorded folder. `+` has data, and `*` is in use too.
+    /// Takes the wanted, the configured and the used folder. `+` has data, and `*` is in use too.
     fn change(places: &str, is_edited: bool) -> String {
         let place = |word: &str| Place {
             path: word[..1].into(),
             id: Some(word[..1].to_lowercase()),
             has_data: word.len() > 1,
-            is_in_use: word.ends_with('*'),
         };
         let words = Vec::from_iter(places.split(' '));
         let places = Places {
             wanted: place(words[0]),
             configured: place(words[1]),
-            recorded: place(words[2]),
+            used: place(words[2]),
             is_edited,
             runs: places.contains('*'),
         };
@@ -145,10 +139,10 @@ mod tests {
 
     #[test]
     fn a_folder_that_was_changed_on_the_host_is_never_changed_back() {
-        for places in ["a+ b+ a+", "a b+ a", "a+ b* a+", "a+ b a+"] {
+        for places in ["a+ b+ a+", "a b+ a", "a+ b* b*", "a+ b a+"] {
             assert_eq!(change(places, true), "refused", "{places}");
         }
-        for followed in ["b+ b+ a+", "b* b* a+", "b b a", "a* A* a*"] {
+        for followed in ["b+ b+ a+", "b* b* b*", "b b a", "a* A* a*"] {
             assert_eq!(change(followed, true), "same", "{followed}");
         }
     }

@@ -14,11 +14,18 @@ pub(in crate::start) struct Fetched {
     pub(in crate::start) files: BTreeMap<String, Vec<u8>>,
     /// The version of the folder that the host has got last, if it has a record.
     pub(in crate::start) version: Option<Version>,
+    /// Whether it has the users of that version.
+    pub(in crate::start) has_users: bool,
 }
 
 pub(in crate::start) fn fetch(host: &str, login: Login<'_>) -> Result<Fetched, Failure> {
     let mut session = Session::open(host, login)?;
     let facts = Facts::ask(host, &mut session)?;
+    let record = Record::of(host, &facts)?;
+    if record.as_ref().is_some_and(|it| it.is_removed) {
+        let why = format!("{host} has been removed from its ring");
+        return Err(Failure::usage(why).and("name only the other hosts"));
+    }
     let disk_keys = bundle::disk_keys(facts.text(CONFIG_FILE).unwrap_or_default());
     let mut files = BTreeMap::new();
     for file in FILES.into_iter().chain(disk_keys) {
@@ -30,6 +37,7 @@ pub(in crate::start) fn fetch(host: &str, login: Login<'_>) -> Result<Fetched, F
     }
     Ok(Fetched {
         files,
-        version: Record::of(host, &facts)?.map(|it| it.folder),
+        has_users: record.as_ref().is_some_and(|it| it.has_users(&facts)),
+        version: record.map(|it| it.folder),
     })
 }

@@ -77,6 +77,12 @@ installed_deb() {
   dpkg-query --show --showformat "\${db:Status-Status} \${Version}" chordite
 }
 
+# The data folder that the node has locked, unless a variable chooses it instead of its configuration.
+folder_in_use() {
+  node=/proc/$(pid) && ! grep -qz ^CHORDITE_DATA_DIR= "$node/environ" || return
+  find "$node/fd" -lname '*/lock' -printf '%l\n' | sed -n '1s|/lock$||p' | grep .
+}
+
 do_facts() {
   fact has_systemd test -d /run/systemd/system
   fact systemd systemctl --version
@@ -88,6 +94,7 @@ do_facts() {
   fact program digest "$(program)"
   fact runs pid
   fact is_outdated is_outdated
+  fact folder_in_use folder_in_use
   fact is_enabled systemctl is-enabled chordite.service
   fact is_unapplied test -e $state/unapplied -o -e "/run/chordite-restart-$(pid)"
   fact is_leaving test -e "$state/leaving-$(pid)"
@@ -96,10 +103,6 @@ do_facts() {
   for file in node.ini key.pem cert.pem ca.pem password deployed.json; do
     fact $file cat /etc/chordite/$file
   done
-}
-
-has_open() {
-  find -L "/proc/$(pid)/fd" -maxdepth 1 -samefile "$1" | grep .
 }
 
 # Tells about the folder that a value of `data_dir` means to the service.
@@ -111,7 +114,6 @@ do_folder() {
   esac
   fact id stat --dereference --format=%d:%i "$dir"
   fact has_data test -e "$dir/manifest.json"
-  fact is_in_use has_open "$dir/lock"
 }
 
 do_exists() {
@@ -347,7 +349,8 @@ refuse() {
 # There are two locks. `relay` holds the first one while the other side lives, so that a second deploy is
 # refused. `serve` holds the second one until its last action has ended, for which the next run waits.
 main() {
-  (umask 077 && mkdir -p $state) && exec 6>&1 7<&0 8>>$state/connection 9>>$state/actions || exit
+  # The shell gives up its input, or it would run the requests that arrive after the end of `relay`.
+  (umask 077 && mkdir -p $state) && exec 6>&1 7<&0 </dev/null 8>>$state/connection 9>>$state/actions || exit
   command -v flock >/dev/null || { echo 'it has no flock: install util-linux'; end 7; exit; }
   # The connection of a killed run takes a moment to end.
   flock -w 2 8 || { refuse; exit; }

@@ -25,7 +25,7 @@ pub(super) struct Survey {
     pub(super) changes: String,
     /// The questions that belong to no single step.
     pub(super) questions: Vec<String>,
-    /// Whether the bundles only join a ring, and found none.
+    /// Whether the bundles only join a ring, although theirs has never run.
     pub(super) needs_founder: bool,
     pub(super) majority: Majority,
 }
@@ -198,7 +198,10 @@ impl Survey {
                 "the ring cannot change to minority = refuse, which needs all hosts".into(),
             );
         }
-        if self.absent() > self.quorum.spare(hosts) && !self.ring.serves_all {
+        // A revoked member may still serve, but this run expels it.
+        let expelled = self.ring.members.len() - self.members().len();
+        let is_risky = self.absent() + expelled > self.quorum.spare(hosts + expelled);
+        if self.absent() > 0 && is_risky && (expelled > 0 || !self.ring.serves_all) {
             let remedy = "see docs/OPERATING.md#slots-in-doubt";
             return refusal(format!("slots have no majority; {remedy}"));
         }
@@ -701,6 +704,14 @@ mod tests {
             assert!(outline(&survey).ends_with("Restart b!, Restart c!"));
             assert_eq!(refusal(&survey), "");
         }
+
+        let mut expelling = Survey {
+            left_out: ["c".to_owned()].into(),
+            ..survey("a", "b", view("ab", "c"))
+        };
+        expelling.leavers[0].is_revoked = true;
+        expelling.ring.serves_all = true;
+        assert!(refusal(&expelling).contains("slots have no majority"));
 
         let mut two_down = without("abc", "de", view("abc", "de"));
         assert!(refusal(&two_down).contains("slots have no majority"));

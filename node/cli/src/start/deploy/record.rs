@@ -13,7 +13,7 @@ use super::ssh::{self, Session};
 use super::wanted::Wanted;
 use crate::failure::Failure;
 use crate::print;
-use crate::start::bundle::{self, CONFIG_FILE, INSTALLED, PASSWORD_FILE};
+use crate::start::bundle::{self, CONFIG_FILE, INSTALLED, PASSWORD_FILE, USERS};
 use crate::start::init::Version;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -24,6 +24,8 @@ pub(super) struct Record {
     /// The `--package` of the last run that has ended with one.
     pub(super) package: Option<Deployed>,
     pub(super) data_dir: String,
+    /// Whether that version has removed the host from its ring.
+    pub(super) is_removed: bool,
     /// The state in which the last run has left the host. While a run is under way, the host may have
     /// each part from the state before it or from the one after it.
     pub(super) states: Vec<State>,
@@ -54,6 +56,7 @@ impl Record {
             },
             package: last.and_then(|it| it.package.clone()),
             data_dir,
+            is_removed: false,
             states: Vec::new(),
         }
     }
@@ -82,6 +85,15 @@ impl Record {
         states.all(|it| it.get(name) != present.get(name))
     }
 
+    /// Whether the host has the users of this version, and not still those from before an interrupted run.
+    pub(super) fn has_users(&self, facts: &Facts) -> bool {
+        let present = state(|it| facts.text(it), None);
+        let has = |it: &State| [USERS, PASSWORD_FILE].map(|name| it.get(name).cloned());
+        self.states
+            .last()
+            .is_some_and(|it| has(it) == has(&present))
+    }
+
     pub(super) fn write(&self, host: &str, session: &mut Session) -> Result<(), Failure> {
         session.send("bundle", FILE, print::json(self)?.as_bytes())?;
         let reply = session.ask(&["record"])?;
@@ -92,10 +104,13 @@ impl Record {
 
 /// The state of a host or a bundle with these files, and with the digest of a program.
 pub(super) fn state<'a>(text: impl Fn(&str) -> Option<&'a str>, program: Option<&str>) -> State {
-    let settings = bundle::settings(text(CONFIG_FILE).unwrap_or_default());
-    let files = [CONFIG_FILE, CERT_FILE, CA_CERT_FILE, PASSWORD_FILE];
-    let files = files.into_iter().filter_map(|it| Some((it, text(it)?)));
-    let parts = settings.chain(files).chain(program.map(|it| (PROGRAM, it)));
+    let config = text(CONFIG_FILE).unwrap_or_default();
+    let other_lines = bundle::other_lines(config);
+    let files = [CERT_FILE, CA_CERT_FILE, PASSWORD_FILE].into_iter();
+    let parts = bundle::settings(config)
+        .chain([(CONFIG_FILE, other_lines.as_str())])
+        .chain(files.filter_map(|it| Some((it, text(it)?))))
+        .chain(program.map(|it| (PROGRAM, it)));
     parts
         .map(|(name, value)| (name.to_owned(), bundle::digest(value.trim_end())))
         .collect()

@@ -98,7 +98,12 @@ impl<'a> Site<'a> {
             let version = wanted.history.present();
             let mut record = Record::next(remote.record.as_ref(), version, bundle.data_dir());
             record.package.clone_from(&package);
-            record.states = vec![record::state(text, facts.text(PROGRAM))];
+            let planned = remote.record.as_ref().and_then(|it| it.states.last());
+            let has_program = planned.is_some_and(|it| it.contains_key(PROGRAM));
+            record.states = vec![record::state(
+                text,
+                facts.text(PROGRAM).filter(|_| has_program),
+            )];
             remote.write_record(record)?;
         }
         Ok(())

@@ -74,7 +74,7 @@ impl Site<'_> {
             quorum: Quorum::of(installed.first().unwrap_or(&config)),
             changes: changes.show(),
             questions,
-            needs_founder: wanted.bundles.iter().all(Bundle::only_joins),
+            needs_founder: !wanted.history.has_run && wanted.bundles.iter().all(Bundle::only_joins),
             majority,
         })
     }
@@ -174,6 +174,7 @@ impl Site<'_> {
         let remote = self.remote(host);
         remote.read_record(&look.facts, wanted)?;
         remote.next_record = remote.record.as_ref().map(|last| Record {
+            is_removed: true,
             states: last.states.clone(),
             ..Record::next(Some(last), wanted.history.present(), last.data_dir.clone())
         });

@@ -170,6 +170,14 @@ impl Wanted {
         })
     }
 
+    /// Notes in the folder that its ring has run. A folder that is read-only stays as it is.
+    pub(super) fn store_run(&self) {
+        let folder = Folder(&self.dir);
+        if let Err(failure) = folder.lock().and_then(|_lock| History::note_run(folder)) {
+            eprintln!("chordite: {}", failure.message);
+        }
+    }
+
     /// Writes the closed founding into the folder, for those who install a bundle by hand. A failure
     /// stops nothing, because each run closes the founding again.
     pub(super) fn store_closing(&self) {
@@ -295,10 +303,10 @@ impl Bundle {
         };
         let keys = keys::KEYS.iter().map(|it| it.name);
         let keys = Vec::from_iter(keys.filter(|it| edit::value(old, it) != edit::value(new, it)));
-        if !keys.is_empty() {
+        if !keys.is_empty() && bundle::other_lines(old) == bundle::other_lines(new) {
             changed.retain(|it| *it != CONFIG_FILE);
-            changed.splice(..0, keys);
         }
+        changed.splice(..0, keys);
         // The node refuses a reload whose values do not fit to those that it keeps until a restart.
         let scratch = scratch()?;
         let needs_restart = match (load(&scratch, old)?, load(&scratch, new)?) {

@@ -17,6 +17,8 @@ pub(in crate::start) struct History {
     versions: Vec<Version>,
     /// The digests of all settings that the bundles have had.
     settings: BTreeSet<String>,
+    /// Whether `deploy` has seen the ring run, so that blank hosts mean a loss and not a beginning.
+    pub(in crate::start) has_run: bool,
 }
 
 /// One state of a folder. Two copies that change in different ways get equal numbers, but other digests.
@@ -32,6 +34,7 @@ impl History {
         Self {
             versions: Vec::from_iter(versions),
             settings: BTreeSet::new(),
+            has_run: true,
         }
     }
 
@@ -83,6 +86,14 @@ impl History {
         bundle::write(&folder.0.join(HISTORY_FILE), &print::json(self)?, PUBLIC)
     }
 
+    pub(in crate::start) fn note_run(folder: Folder<'_>) -> Result<(), Failure> {
+        let noted = Self {
+            has_run: true,
+            ..Self::stored(folder)?
+        };
+        noted.write(folder)
+    }
+
     pub(in crate::start) fn present(&self) -> &Version {
         self.versions.last().expect("a ring has a version")
     }
@@ -101,7 +112,7 @@ impl History {
 fn digest_of_settings(text: &str) -> String {
     let settings = bundle::settings(text).filter(|(key, _)| *key != bundle::EXPECT);
     let lines = settings.map(|(key, value)| format!("{key}={value}\n"));
-    bundle::digest(&String::from_iter(lines))
+    bundle::digest(&(String::from_iter(lines) + &bundle::other_lines(text)))
 }
 
 #[cfg(test)]

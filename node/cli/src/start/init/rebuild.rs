@@ -4,6 +4,7 @@
 //! until the operator has renewed the certificates.
 
 use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use files::ca::{self, CA_CERT_FILE, CERT_FILE, Keep};
@@ -13,11 +14,11 @@ use proto::identity;
 use proto::peer::NodeName;
 
 use super::folder::{self, Folder};
-use super::history::History;
+use super::history::{History, Version};
 use super::passwords;
 use super::plan::Plan;
 use crate::failure::Failure;
-use crate::start::bundle::{self, CONFIG_FILE, PASSWORD_FILE, unwritable};
+use crate::start::bundle::{self, CONFIG_FILE, PASSWORD_FILE, USERS, unwritable};
 use crate::start::deploy::{self, Fetched, Login};
 
 /// Writes the files from which `--update` makes a whole folder.
@@ -36,40 +37,66 @@ pub(super) fn run(
         let bundle = deploy::fetch(host.host(), login).and_then(|it| Ok((name(host, &it)?, it)));
         fetched.push(bundle.map_err(|it| it.and("nothing was written"))?);
     }
-    let newest = fetched.iter().map(|(_, it)| it);
-    let newest = newest
-        .max_by_key(|it| &it.version)
-        .expect("a host is named");
-    let rings = fetched.iter().map(|(_, it)| ring(it));
-    if let Some(other) = rings.into_iter().position(|it| it != ring(newest)) {
-        let why = format!("{} belongs to another ring", fetched[other].0);
+    let latest = fetched.iter().map(|(_, it)| recency(it)).max();
+    let (current, behind): (Vec<_>, Vec<_>) = fetched
+        .iter()
+        .partition(|(_, it)| Some(recency(it)) == latest);
+    let (first, newest) = current[0];
+    if let Some((other, _)) = fetched.iter().find(|(_, it)| ring(it) != ring(newest)) {
+        let why = format!("{first} and {other} belong to different rings");
         return Err(Failure::usage(why).and("name only the hosts of one ring"));
     }
-
-    folder::create(folder.0)?;
+    let password = |bundle| text(bundle, PASSWORD_FILE).trim().to_owned();
+    if let Some((other, _)) = current
+        .iter()
+        .find(|(_, it)| password(it) != password(newest))
+    {
+        return Err(Failure::usage(format!(
+            "{first} and {other} have different passwords, and neither is known to be the later one: \
+             copy the right /etc/chordite/password and requirepass to the other host"
+        )));
+    }
     let authority = folder.authority();
-    if !authority.join(CA_CERT_FILE).exists() {
+    if authority.join(CA_CERT_FILE).exists() {
+        check_trusted(&authority.join(CA_CERT_FILE), first, newest)?;
+    } else {
+        folder::create(folder.0)?;
         ca::init(&authority)?;
     }
+
     for (name, bundle) in &fetched {
         write_bundle(folder, name, bundle)?;
-        if bundle.version != newest.version {
-            catch_up(folder, name, newest)?;
-        }
     }
-    for (name, _) in fetched
-        .iter()
-        .filter(|(_, it)| it.version == newest.version)
-    {
+    for (name, _) in behind {
+        catch_up(folder, name, newest)?;
+    }
+    for (name, _) in &current {
         trust(folder, name)?;
     }
-    passwords::write(
-        &folder.0.join(PASSWORD_FILE),
-        text(newest, PASSWORD_FILE).trim(),
-    )?;
+    passwords::write(&folder.0.join(PASSWORD_FILE), &password(newest))?;
     let versions = fetched.iter().filter_map(|(_, it)| it.version.clone());
     History::of_hosts(versions.collect()).write(folder)?;
-    folder.write_plan(&plan(folder, &fetched, newest)?)
+    folder.write_plan(&plan(folder, &fetched, &current)?)
+}
+
+/// An interrupted run has given its version to all hosts, but its files only to some.
+fn recency(bundle: &Fetched) -> (Option<&Version>, bool) {
+    (bundle.version.as_ref(), bundle.has_users)
+}
+
+/// An authority that the ring has replaced may have been stolen, and must not come back.
+fn check_trusted(file: &Path, host: &NodeName, bundle: &Fetched) -> Result<(), Failure> {
+    let own = pem::parse_many(bundle::read(file)?).map_err(folder::wrong(file))?;
+    let trusted = pem::parse_many(&bundle.files[CA_CERT_FILE]).unwrap_or_default();
+    let mut authorities = own.iter().filter(|it| it.tag() == "CERTIFICATE");
+    if authorities.all(|it| trusted.contains(it)) {
+        return Ok(());
+    }
+    let why = format!(
+        "{} has an authority that {host} does not trust",
+        file.display()
+    );
+    Err(Failure::usage(why).and("remove that folder to get a new authority"))
 }
 
 /// The folder may have the authority of an older copy, which it then keeps.
@@ -116,11 +143,11 @@ fn write_bundle(folder: Folder<'_>, name: &NodeName, bundle: &Fetched) -> Result
 /// Keeps a host that has missed a run from bringing back a dropped user or password.
 fn catch_up(folder: Folder<'_>, name: &NodeName, newest: &Fetched) -> Result<(), Failure> {
     let file = folder.bundle(name).join(CONFIG_FILE);
-    let key = files::config::keys::find("requirepass").expect("a key of the table");
+    let key = files::config::keys::find(USERS).expect("a key of the table");
     let newest = text(newest, CONFIG_FILE);
     let users = edit::value(&newest, key.name).unwrap_or_default();
     eprintln!(
-        "chordite: {name} has missed a deploy, and gets the users of the other hosts: compare the \
+        "chordite: {name} lacks the last deployed bundle, and gets the users of the other hosts: compare the \
          rest of {} with their settings",
         file.display()
     );
@@ -142,12 +169,13 @@ fn trust(folder: Folder<'_>, name: &NodeName) -> Result<(), Failure> {
 fn plan(
     folder: Folder<'_>,
     fetched: &[(NodeName, Fetched)],
-    newest: &Fetched,
+    current: &[&(NodeName, Fetched)],
 ) -> Result<Plan, Failure> {
-    let current = fetched
-        .iter()
-        .filter(|(_, it)| it.version == newest.version);
-    let configs = Vec::from_iter(current.map(|(name, it)| (name, text(it, CONFIG_FILE))));
+    let configs = Vec::from_iter(
+        current
+            .iter()
+            .map(|(name, it)| (name, text(it, CONFIG_FILE))),
+    );
     let dir = folder.bundle(configs[0].0);
     let config = bundle::config(&dir)?;
     // A host that was not named stays in the ring, unless the list names a service instead of hosts.
@@ -161,7 +189,7 @@ fn plan(
     let mut san = chain.map_err(folder::wrong(&file))?.remove(0).hosts;
     san.retain(|it| it != config.advertise.host());
     // Only the `init` of 0.4.0 has guessed settings, and its hosts have no record.
-    let is_chosen = newest.version.is_some();
+    let is_chosen = current[0].1.version.is_some();
     Ok(Plan::of_hosts(
         &config.ring,
         &hosts,

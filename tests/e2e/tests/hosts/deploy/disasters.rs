@@ -56,6 +56,14 @@ fn a_ring_with_disk_keys_survives_the_loss_of_its_folder_its_values_and_its_host
         "kill -9 $(cat hosts/10.77.0.1/pid)
          touch hosts/10.77.0.1/unreachable",
     );
+    site.run(
+        "cp -a chordite-ring hasty
+         chordite init --dir hasty --add 10.77.0.2 > /dev/null
+         chordite init --dir hasty --remove $hosts > /dev/null
+         rm -r hasty/*.removed
+         chordite deploy --dir hasty --dry-run > said
+         fails 1 '' grep 'found the ring' said",
+    );
     site.follow(("### All hosts are lost", 0), "new_hosts=10.77.0.2", "");
     site.members = vec!["10.77.0.2".into()];
     site.run(r#"ssh $hosts chordite restore - < kept"#);
@@ -75,6 +83,10 @@ fn a_rebuilt_folder_replaces_the_authority_and_adds_a_host_while_the_ring_serves
     site.run(
         "chordite init --new-password --drop-old-password
          chordite deploy --without 10.77.0.3
+         # A run that fails there gives it the serial number, but no file.
+         ssh 10.77.0.3 'mkdir -p /run/chordite-deploy; ln -s /missing/file /run/chordite-deploy/unapplied'
+         fails 6 '10.77.0.3: cannot apply the bundle' chordite deploy
+         ssh 10.77.0.3 rm /run/chordite-deploy/unapplied
          mv chordite-ring lost",
     );
     site.follow(("### The folder is lost", 0), "", "");
@@ -94,6 +106,9 @@ fn a_rebuilt_folder_replaces_the_authority_and_adds_a_host_while_the_ring_serves
         chordite deploy < /dev/null
         grep -x 'memory_max = 256MiB' hosts/10.77.0.4/etc/chordite/node.ini
 
+        mkdir replaced
+        cp -a lost/ca replaced
+        fails 2 'does not trust' chordite init --from-hosts $hosts --dir replaced
         # An older copy keeps its authority.
         mkdir again
         cp -a chordite-ring/ca again
@@ -171,8 +186,19 @@ fn disk_keys_are_made_changed_and_never_replaced() {
         ssh 10.77.0.2 mv /etc/own.key .
         fails 4 'own.key: No such file' chordite deploy
         ssh 10.77.0.2 mv own.key /etc
+        chordite init --update --set encryption_previous_key_file=/etc/own.key --set encryption_key_file=last.key
+        chordite deploy
+        chordite init --update --set encryption_previous_key_file=
     "#,
     );
+    // A host that comes back with a new identity still has the key of its old one.
+    for block in 0..2 {
+        site.follow(
+            ("### Change an address", block),
+            "old=10.77.0.4 new=10.77.0.4",
+            "",
+        );
+    }
     site.members.push("10.77.0.4".into());
     site.settle();
     assert_eq!(site.counter.bystanders_errors(), [""; 0]);

@@ -43,6 +43,8 @@ fn an_older_or_diverged_copy_of_the_folder_is_refused() {
         chordite deploy < /dev/null
         fails 2 'is an older copy' chordite deploy --yes --dir equal
 
+        fails 2 '10.77.0.2 has been removed' chordite init --from-hosts $hosts --dir rebuilt
+
         on 'echo { > /etc/chordite/deployed.json'
         fails 2 'deployed.json is damaged' chordite deploy --yes
         test ! -s changes.log
@@ -76,6 +78,7 @@ fn a_change_on_a_host_is_shown_and_undone_only_after_a_question() {
         answering y chordite deploy
         fails 1 '' on grep log_level /etc/chordite/node.ini
 
+        chordite init --update --set memory_max=65MiB > /dev/null
         for edit in 'sed -i /^memory_max/d node.ini' 'echo "[gossip]" >> node.ini' 'echo other > password'; do
           on "cd /etc/chordite; cp -p node.ini password ~; $edit"
           fails 2 'has not deployed the present' chordite deploy < /dev/null
@@ -84,6 +87,7 @@ fn a_change_on_a_host_is_shown_and_undone_only_after_a_question() {
 
         package mine.tar.gz mine
         on tar -xzf $PWD/mine.tar.gz --strip-components=1 -C /usr/local
+        chordite deploy --yes
         package ours.tar.gz ours
         fails 2 'has not deployed the present program' chordite deploy --package ours.tar.gz < /dev/null
 
@@ -108,6 +112,11 @@ fn no_plan_starts_a_node_on_another_data_folder_unasked() {
             sed -i 's|^data_dir.*|data_dir = /var/lib/new disk|' /etc/chordite/node.ini; systemctl start chordite
             chordite ready --wait 60s; chordite put fruit pear"
         fails 2 'write `data_dir = /var/lib/new disk` into the bundle' chordite deploy --yes
+        fails 2 'both have data' on chordite install $PWD/chordite-ring/10.77.0.1
+        # The node still uses the new folder, although its file is that of the bundle again.
+        on "cp /etc/chordite/node.ini .; cp $PWD/chordite-ring/10.77.0.1/node.ini /etc/chordite"
+        fails 2 'both have data' chordite deploy --yes
+        on cp node.ini /etc/chordite
         chordite init --update --set value_max=1MiB > /dev/null
         on systemctl stop chordite
         : > changes.log
