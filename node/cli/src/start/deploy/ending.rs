@@ -5,6 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use files::config::Config;
+use files::exit::Exit;
 
 use super::facts::View;
 use super::site::{self, Site};
@@ -33,9 +34,9 @@ pub(super) fn text(site: &mut Site<'_>) -> Result<String, Failure> {
         true => format!("The ring has {hosts}, and its replicas are in sync."),
         false => format!("The run has reached {hosts}, whose replicas are in sync."),
     };
-    let sudo = match remote.facts()?.has("has_sudo") {
-        true => "sudo ",
-        false => "",
+    let sudo = match remote.session.ask(&["has_sudo"])?.exit {
+        Exit::Ok => "sudo ",
+        _ => "",
     };
     let node = match remote.admin == site::admin_of(&Config::defaults()) {
         true => String::new(),

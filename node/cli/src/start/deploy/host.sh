@@ -42,7 +42,7 @@ pid() {
 }
 
 digest() {
-  [ ! -e "$1" ] || sha256sum <"$1"
+  [ ! -e "$1" ] || b2sum --length=128 <"$1"
 }
 
 # Whether the node's program has been replaced since its start.
@@ -86,7 +86,6 @@ folder_in_use() {
 do_facts() {
   fact has_systemd test -d /run/systemd/system
   fact systemd systemctl --version
-  fact has_sudo test -n "${SUDO_USER-}"
   fact has_deb has_deb
   fact deb installed_deb
   fact has_program test -e "$(program)"
@@ -114,6 +113,10 @@ do_folder() {
   esac
   fact id stat --dereference --format=%d:%i "$dir"
   fact has_data test -e "$dir/manifest.json"
+}
+
+do_has_sudo() {
+  [ -n "${SUDO_USER-}" ]
 }
 
 do_exists() {

@@ -84,11 +84,12 @@ impl<'a> Site<'a> {
     /// Records that the hosts have their bundles and the package.
     pub(super) fn record_end(&mut self) -> Result<(), Failure> {
         let (wanted, last) = (self.wanted, self.last_package());
-        let facts = self.remote(wanted.bundles[0].name.host()).facts()?;
-        let package = self.package.deployed(last.as_ref(), &facts);
+        let mut package = None;
         for bundle in &wanted.bundles {
+            let facts = self.remote(bundle.name.host()).facts()?;
+            let package =
+                package.get_or_insert_with(|| self.package.deployed(last.as_ref(), &facts));
             let remote = self.remote(bundle.name.host());
-            let facts = remote.facts()?;
             // A host keeps a newer certificate, and its revocations. An edit of its settings during
             // this run must not pass for one that was deployed.
             let text = |file: &str| match file {
@@ -97,7 +98,7 @@ impl<'a> Site<'a> {
             };
             let version = wanted.history.present();
             let mut record = Record::next(remote.record.as_ref(), version, bundle.data_dir());
-            record.package.clone_from(&package);
+            record.package.clone_from(package);
             let planned = remote.record.as_ref().and_then(|it| it.states.last());
             let has_program = planned.is_some_and(|it| it.contains_key(PROGRAM));
             record.states = vec![record::state(

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use files::config::{edit, keys};
 use files::whole_file::PUBLIC;
 use serde::{Deserialize, Serialize};
 
@@ -50,8 +51,9 @@ impl History {
                 // The command that needs a missing file reports it.
                 let text = bundle::read(&folder.bundle(&name).join(file)).unwrap_or_default();
                 if file == CONFIG_FILE {
-                    history.settings.insert(digest_of_settings(&text));
-                    parts.push(digest_of_settings(&text));
+                    let digest = digest_of_settings(&text);
+                    history.settings.insert(digest.clone());
+                    parts.push(digest);
                 } else {
                     parts.push(bundle::digest(&text));
                 }
@@ -110,9 +112,9 @@ impl History {
 
 /// `deploy` closes the founding in every copy of a folder alike, so that makes no new version.
 fn digest_of_settings(text: &str) -> String {
-    let settings = bundle::settings(text).filter(|(key, _)| *key != bundle::EXPECT);
-    let lines = settings.map(|(key, value)| format!("{key}={value}\n"));
-    bundle::digest(&(String::from_iter(lines) + &bundle::other_lines(text)))
+    let key = keys::find(bundle::EXPECT).expect("a key of the table");
+    let closed = edit::with(text.trim_end(), key, "never");
+    bundle::digest(&Vec::from_iter(closed.lines()).join("\n"))
 }
 
 #[cfg(test)]

@@ -4,7 +4,8 @@
 set -e
 cp -a /etc etc
 rm -rf etc/chordite etc/systemd/system/chordite.*
-mkdir -p usr/local/bin var/lib
+mkdir -p usr/local/bin var/lib/dpkg
+touch var/lib/dpkg/status
 for folder in etc usr/local var/lib; do mount --bind $folder /$folder; done
 mount -t tmpfs run /run
 export CREDENTIALS_DIRECTORY=/run/credentials/chordite.service
