@@ -228,7 +228,7 @@ impl Session {
             ("", Some(late), _) => late,
             ("", None, Some(status)) => format!("ssh has ended with {status}"),
             ("", None, None) => "ssh has closed its output".into(),
-            (said, Some(late), _) => format!("{said}; {late}"),
+            (said, Some(late), _) => format!("{late}, and its last words were: {said}"),
             (said, None, _) => said.into(),
         }
     }

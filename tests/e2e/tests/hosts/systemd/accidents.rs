@@ -97,6 +97,7 @@ const SILENT_HOST: &str = r#"
     sockets=$(mktemp -d)
     printf '%s\n' 'ControlMaster auto' 'ControlPersist 10m' "ControlPath $sockets/%h" | cat - plain_config > ssh_config
     $laptop ssh 10.77.0.1 true > /dev/null 2>&1
+    trap 'ssh -O exit 10.77.0.1; cp plain_config ssh_config; rm -rf $sockets' EXIT
     cp -a chordite-ring retiring
     chordite init --dir retiring --remove 10.77.0.3 > /dev/null
     mkfifo answer
@@ -108,9 +109,6 @@ const SILENT_HOST: &str = r#"
     grep '10.77.0.1: the connection is lost: timed out' said
     fails 5 '10.77.0.1: cannot log in: timed out' $laptop setsid --wait chordite deploy
     $laptop ip link set eth0 up
-    $laptop ssh -O exit 10.77.0.1
-    cp plain_config ssh_config
-    rm -rf $sockets
 "#;
 
 const CUT_CABLE: &str = r#"
