@@ -1,12 +1,14 @@
 //! Decides the steps of a run and their order from one look at the hosts. It does no I/O.
 
+mod safety;
+
 use std::collections::BTreeSet;
 use std::fmt;
 
 use files::ca::{CA_CERT_FILE, CERT_FILE};
-use files::config::{Config, Minority};
 use proto::peer::NodeName;
 
+pub(super) use self::safety::Quorum;
 use super::data_folder::Move;
 use super::facts::View;
 use super::majority::Majority;
@@ -28,14 +30,6 @@ pub(super) struct Survey {
     /// Whether the bundles only join a ring, although theirs has never run.
     pub(super) needs_founder: bool,
     pub(super) majority: Majority,
-}
-
-/// The settings that decide how many hosts a ring can spare.
-#[derive(Clone, Copy)]
-pub(super) struct Quorum {
-    replication: usize,
-    minority: Minority,
-    write_quorum_min: usize,
 }
 
 pub(super) struct Host {
@@ -136,26 +130,6 @@ pub(super) enum Check {
     Never,
 }
 
-impl Quorum {
-    pub(super) fn of(config: &Config) -> Self {
-        Self {
-            replication: config.replication.into(),
-            minority: config.minority,
-            write_quorum_min: config.write_quorum_min.into(),
-        }
-    }
-
-    /// How many of so many hosts may be down while the ring serves all keys, whichever they are.
-    fn spare(self, hosts: usize) -> usize {
-        let copies = self.replication.min(hosts);
-        let needed = match self.minority {
-            Minority::Serve => 1,
-            Minority::Refuse => copies / 2 + 1,
-        };
-        copies.saturating_sub(needed.max(self.write_quorum_min))
-    }
-}
-
 impl Survey {
     /// The members of the ring that this run can ask.
     pub(super) fn reached_members(&self) -> BTreeSet<String> {
@@ -171,81 +145,6 @@ impl Survey {
                 .any(|it| it.is_revoked && it.host == *host)
         };
         hosts.filter(|it| !is_revoked(it)).collect()
-    }
-
-    /// The steps, unless they would cost a slot its majority or a ring its data.
-    pub(super) fn plan(&self) -> Result<Vec<Step>, Failure> {
-        let steps = self.steps();
-        self.check_absence(&steps)?;
-        self.check_moves()?;
-        Ok(steps)
-    }
-
-    fn check_absence(&self, steps: &[Step]) -> Result<(), Failure> {
-        let away = Vec::from_iter(self.left_out.iter().map(String::as_str)).join(", ");
-        let refusal = |why: String| Err(Failure::usage(format!("without {away}, {why}")));
-        let hosts = self.hosts.len() + self.left_out.len();
-        if self.left_out.is_empty() {
-            return Ok(());
-        }
-        if self.ring.members.is_empty() && self.hosts.iter().all(|it| it.is_new) {
-            return refusal(
-                "no host has been in the ring, and a founding needs all of them".into(),
-            );
-        }
-        if self.majority != Majority::Nothing {
-            return refusal(
-                "the ring cannot change to minority = refuse, which needs all hosts".into(),
-            );
-        }
-        // A revoked member may still serve, but this run expels it.
-        let expelled = self.ring.members.len() - self.members().len();
-        let is_risky = self.absent() + expelled > self.quorum.spare(hosts + expelled);
-        if self.absent() > 0 && is_risky && (expelled > 0 || !self.ring.serves_all) {
-            let remedy = "see docs/OPERATING.md#slots-in-doubt";
-            return refusal(format!("slots have no majority; {remedy}"));
-        }
-        match steps
-            .iter()
-            .find(|it| it.stop_check() == Some(Check::Never))
-        {
-            None => Ok(()),
-            Some(step) => refusal(format!(
-                "slots would lose their majority in this step: {step}. Keep changes that stop a node \
-                 for a later run, or replace the missing host with `chordite init --add` and `--remove`"
-            )),
-        }
-    }
-
-    /// The number of hosts that are left out and down, and on whose copies the ring still counts.
-    fn absent(&self) -> usize {
-        let is_missed = |host: &&String| self.ring.missing.iter().any(|it| it.host() == *host);
-        match self.ring.members.is_empty() {
-            true => self.left_out.len(),
-            false => self.left_out.iter().filter(is_missed).count(),
-        }
-    }
-
-    /// A node may leave its values behind only while the other hosts serve all of them.
-    fn check_moves(&self) -> Result<(), Failure> {
-        let can_spare =
-            self.majority != Majority::Whole && self.check(self.members().len()) == Check::ToStop;
-        for host in &self.hosts {
-            if let Some(Move {
-                from,
-                to,
-                needs_refill: true,
-            }) = &host.moves
-                && !(can_spare && self.ring.members.contains(&host.name))
-            {
-                return Err(Failure::usage(format!(
-                    "{}: its bundle changes data_dir from {from} to {to}, which has none of its data. \
-                     Stop the node and move the folder, or write `data_dir = {from}` into the bundle",
-                    host.name.host()
-                )));
-            }
-        }
-        Ok(())
     }
 
     fn steps(&self) -> Vec<Step> {
@@ -376,16 +275,6 @@ impl Survey {
             && self.ring.members.is_empty()
             && self.hosts.iter().all(|it| it.is_new)
             && self.leavers.iter().all(|it| !it.has_served)
-    }
-
-    /// The condition for stopping one of so many running hosts.
-    fn check(&self, size: usize) -> Check {
-        match self.absent() {
-            0 if size >= 3 && self.quorum.spare(size) > 0 => Check::ToStop,
-            0 => Check::InSync,
-            absent if self.quorum.spare(size + absent) > absent => Check::Spared,
-            _ => Check::Never,
-        }
     }
 
     fn is_member(&self, leaver: &Leaver) -> bool {
@@ -542,7 +431,7 @@ mod tests {
     use super::*;
 
     /// The members run. The hosts that the ring does not list are new.
-    fn survey(hosts: &str, removed: &str, ring: View) -> Survey {
+    pub(super) fn survey(hosts: &str, removed: &str, ring: View) -> Survey {
         let host = |letter| Host {
             name: name(letter),
             runs: ring.members.contains(&name(letter)),
@@ -566,11 +455,7 @@ mod tests {
             leavers: removed.chars().map(leaver).collect(),
             ring,
             left_out: BTreeSet::new(),
-            quorum: Quorum {
-                replication: 3,
-                minority: Minority::Refuse,
-                write_quorum_min: 1,
-            },
+            quorum: Quorum::of_majority(3),
             changes: String::new(),
             questions: Vec::new(),
             needs_founder: true,
@@ -578,7 +463,7 @@ mod tests {
         }
     }
 
-    fn with_everything_new(mut survey: Survey) -> Survey {
+    pub(super) fn with_everything_new(mut survey: Survey) -> Survey {
         for host in &mut survey.hosts {
             host.program = Program::Replaced {
                 old: None,
@@ -593,7 +478,7 @@ mod tests {
     }
 
     /// The steps as `Action host`, with `!` for the check before a stop, and `?` for a question.
-    fn outline(survey: &Survey) -> String {
+    pub(super) fn outline(survey: &Survey) -> String {
         let word = |step: &Step| {
             let action = format!("{:?}", step.action);
             let check = if action.ends_with("ToStop)") { "!" } else { "" };
@@ -667,76 +552,10 @@ mod tests {
             "Update a?, Update b?, Update c, Start c, AwaitJoin c, Restart a!, Restart b!"
         );
         let mut few_copies = survey("abc", "", view("abc", ""));
-        few_copies.quorum.replication = 2;
+        few_copies.quorum = Quorum::of_majority(2);
         few_copies.hosts[0].program = Program::NotStarted;
         few_copies.hosts[1].is_unapplied = true;
         assert_eq!(outline(&few_copies), "Update a?, Reload b");
-    }
-
-    fn without(hosts: &str, left_out: &str, ring: View) -> Survey {
-        Survey {
-            left_out: left_out.chars().map(String::from).collect(),
-            ..survey(hosts, "", ring)
-        }
-    }
-
-    fn refusal(survey: &Survey) -> String {
-        survey.plan().err().map(|it| it.message).unwrap_or_default()
-    }
-
-    #[test]
-    fn a_host_is_left_out_only_while_every_slot_keeps_its_majority() {
-        let mut reloaded = without("ab", "c", view("ab", "c"));
-        reloaded.hosts[0].difference.changed.push("requirepass");
-        reloaded.hosts[1].program = Program::NotStarted;
-        assert_eq!(
-            (outline(&reloaded), refusal(&reloaded)),
-            ("Reload a".into(), String::new())
-        );
-
-        let mut restarted = with_everything_new(without("abcd", "e", view("abcd", "e")));
-        assert!(refusal(&restarted).contains("would lose their majority in this step: a: "));
-        restarted.quorum.replication = 5;
-        assert_eq!(refusal(&restarted), "");
-        // A host that serves, or that the ring has replaced, takes no copy away.
-        for ring in [view("abcd", ""), view("abc", "")] {
-            let survey = with_everything_new(without("abc", "d", ring));
-            assert!(outline(&survey).ends_with("Restart b!, Restart c!"));
-            assert_eq!(refusal(&survey), "");
-        }
-
-        let mut expelling = Survey {
-            left_out: ["c".to_owned()].into(),
-            ..survey("a", "b", view("ab", "c"))
-        };
-        expelling.leavers[0].is_revoked = true;
-        expelling.ring.serves_all = true;
-        assert!(refusal(&expelling).contains("slots have no majority"));
-
-        let mut two_down = without("abc", "de", view("abc", "de"));
-        assert!(refusal(&two_down).contains("slots have no majority"));
-        // Hosts of one zone share no slot.
-        two_down.ring.serves_all = true;
-        assert_eq!(refusal(&two_down), "");
-        assert!(refusal(&without("ab", "c", View::default())).contains("founding"));
-    }
-
-    #[test]
-    fn a_node_leaves_its_data_behind_only_while_the_others_serve() {
-        for (hosts, ring, is_allowed) in [
-            ("abc", view("abc", ""), true),
-            ("ab", view("ab", ""), false),
-            ("abcd", view("bcd", "a"), false),
-            ("abc", View::default(), false),
-        ] {
-            let mut survey = survey(hosts, "", ring);
-            survey.hosts[0].moves = Some(Move {
-                from: "old".into(),
-                to: "new".into(),
-                needs_refill: true,
-            });
-            assert_eq!(survey.plan().is_ok(), is_allowed, "{hosts}");
-        }
     }
 
     #[test]
