@@ -108,12 +108,13 @@ groups:
       - alert: ChorditeMemoryRefusesWrites
         # A cache also counts a write that succeeds after an eviction, and then no request has failed.
         expr: >-
-          increase(chordite_store_refused_full_total[5m]) > 0
+          (increase(chordite_store_refused_full_total[5m]) > 0
+          or increase(chordite_store_refused_replica_full_total[5m]) > 0)
           unless (increase(chordite_failed_requests_total[5m]) == 0
           and ignoring (instance) increase(chordite_store_evicted_total[5m]) > 0)
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} refuses writes for lack of memory: raise memory_max and reload"
+          summary: "{{ $labels.instance }} refuses writes, because it or a replica lacks memory: raise memory_max and reload"
       - alert: ChorditeCertificateEnds
         expr: >-
           chordite_certificate_expiry_seconds - time() < 14 * 86400

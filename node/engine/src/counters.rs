@@ -42,6 +42,8 @@ pub struct Counters {
     pub evicted: u64,
     /// Values that have expired, without their copies.
     pub expired: u64,
+    /// Writes that were refused because a replica has reached its `memory_max`.
+    pub refused_for_replica: u64,
     /// Requests of clients and gateways that ended without success.
     pub failed_requests: u64,
     /// Requests that waited for the disk until their deadline.
@@ -200,6 +202,7 @@ impl Counters {
             deletes: self.deletes + other.deletes,
             evicted: self.evicted + other.evicted,
             expired: self.expired + other.expired,
+            refused_for_replica: self.refused_for_replica + other.refused_for_replica,
             failed_requests: self.failed_requests + other.failed_requests,
             disk_timeouts: self.disk_timeouts + other.disk_timeouts,
             copied_records: self.copied_records + other.copied_records,

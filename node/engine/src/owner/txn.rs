@@ -245,6 +245,7 @@ impl<'a> Txn<'a> {
         if let Some(host) = self.owner.replica.overfull_replica(|| self.slot())
             && self.owner.shard.adds_data(records)
         {
+            self.owner.counters.refused_for_replica += 1;
             return Err(replica_overfull(host));
         }
         if !self.owner.replica.may_write(|| self.slot()) {

@@ -432,7 +432,7 @@ fn counters_of_copies() -> [Row; 11] {
 }
 
 #[rustfmt::skip]
-fn counters() -> [Row; 72] {
+fn counters() -> [Row; 73] {
     [
         ("api_connections", "Connections of clients accepted", None, |c| c.api.connections),
         ("api_moved_connections", "Connections that have moved to another thread", None, |c| c.api.moves),
@@ -455,6 +455,7 @@ fn counters() -> [Row; 72] {
         ("api_slow_subscribers", "Subscribers closed as too slow", None, |c| c.api.slow_subscribers),
         ("store_expired", "Records removed when they expired", None, |c| c.shard.expired),
         ("store_refused_full", "Puts refused at the memory cap", None, |c| c.shard.refused_full),
+        ("store_refused_replica_full", "Puts refused at the memory cap of a replica", None, |c| c.counters.refused_for_replica),
         ("tombstones_dropped", "Tombstones dropped early that a copy may lack", None, |c| c.memory.dropped_tombstones),
         ("gateway_requests", "Requests sent to other nodes", None, |c| c.counters.gateway_requests),
         ("owner_requests", "Requests served for other nodes", None, |c| c.counters.owner_requests),
