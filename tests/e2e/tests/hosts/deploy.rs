@@ -283,7 +283,7 @@ fn a_kill_at_each_step_leaves_the_ring_serving_and_the_next_run_goes_on() {
             test ! -e hosts/10.77.0.3/pid -a ! -e hosts/10.77.0.3/enabled
             test -e hosts/10.77.0.3/var/lib/chordite/manifest.json
             for host in 1 2 4; do
-              ssh 10.77.0.$host chordite status | grep -x 'cores  *2'
+              ssh 10.77.0.$host chordite status | grep -x 'shards  *2'
               cmp tree/chordite/bin/chordite /proc/$(cat hosts/10.77.0.$host/pid)/exe
             done
             kill -9 $(cat hosts/10.77.0.4/pid)
@@ -362,7 +362,7 @@ fn a_small_ring_asks_a_stopped_one_starts_and_an_emptied_one_is_not_founded() {
         scp -r chordite-ring/10.77.0.1 root@10.77.0.1:
         ssh 10.77.0.1 chordite install 10.77.0.1
         chordite deploy --yes | grep '10.77.0.1: *a restart is needed for shards'
-        for host in $hosts; do ssh $host chordite status | grep -x 'cores  *1'; done
+        for host in $hosts; do ssh $host chordite status | grep -x 'shards  *1'; done
 
         for host in $hosts; do ssh $host systemctl stop chordite; done
         chordite deploy < /dev/null

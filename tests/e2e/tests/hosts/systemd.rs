@@ -148,7 +148,7 @@ const UPDATED: &str = r#"
 const CHANGED: &str = r#"
     for host in 1 2 3 4; do
       ssh root@10.77.0.$host chordite status > status
-      grep -x 'cores  *1' status
+      grep -x 'shards  *1' status
       grep 'of 2048 MiB' status
       fails 1 '' ssh root@10.77.0.$host grep -rlF -e PRIVATE -e $(cat chordite-ring/password) /home /root /tmp /var/tmp /var/log /run/chordite-deploy
     done

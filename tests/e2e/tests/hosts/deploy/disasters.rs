@@ -86,9 +86,9 @@ fn a_rebuilt_folder_replaces_the_authority_and_adds_a_host_while_the_ring_serves
          # A run that fails there gives it the serial number, but no file.
          ssh 10.77.0.3 'mkdir -p /run/chordite-deploy; ln -s /missing/file /run/chordite-deploy/unapplied'
          fails 6 '10.77.0.3: cannot apply the bundle' chordite deploy
-         ssh 10.77.0.3 rm /run/chordite-deploy/unapplied
-         mv chordite-ring lost",
+         ssh 10.77.0.3 rm /run/chordite-deploy/unapplied",
     );
+    site.run("mv chordite-ring lost");
     site.follow(("### The folder is lost", 0), "", "");
     site.run(r#"same "$(grep -h requirepass lost/10*/node.ini hosts/*/etc/chordite/node.ini | uniq | wc -l)" 1"#);
     site.settle();

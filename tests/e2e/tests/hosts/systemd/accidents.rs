@@ -130,7 +130,7 @@ const TIMER: &str = r#"
     on='ssh 10.77.0.3'
     tar -c chordite-ring timer | $on tar -x
     $on sh -e timer
-    $on systemctl list-timers | grep chordite-backup.service
+    $on sudo systemctl list-timers | grep chordite-backup.service
     ssh root@10.77.0.1 systemctl stop chordite
     $on sudo systemctl start chordite-backup
     ssh root@10.77.0.2 chordite del fruit
