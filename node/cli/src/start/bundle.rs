@@ -100,6 +100,13 @@ pub(crate) fn can_link(one: &Config, other: &Config) -> bool {
     ring_wide(one) == ring_wide(other)
 }
 
+/// Whether one `ca.pem` has all authorities of another one.
+pub(crate) fn trusts_all(trusted: &str, other: &str) -> bool {
+    let [trusted, other] = [trusted, other].map(|it| pem::parse_many(it).unwrap_or_default());
+    let mut authorities = other.iter().filter(|it| it.tag() == "CERTIFICATE");
+    authorities.all(|it| trusted.contains(it))
+}
+
 /// Whether a certificate was issued after another one.
 pub(crate) fn is_newer(certificate: &str, other: &str) -> bool {
     let start = |pem: &str| {

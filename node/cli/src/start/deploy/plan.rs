@@ -63,6 +63,8 @@ pub(super) struct Difference {
     /// The names of settings and files.
     pub(super) changed: Vec<&'static str>,
     pub(super) needs_restart: bool,
+    /// Whether the host stops trusting an authority.
+    pub(super) drops_authority: bool,
 }
 
 /// A host that `init --remove` has recorded.
@@ -307,8 +309,10 @@ impl Host {
 
     fn apply(&self, check: Check) -> Option<Step> {
         let changed = self.difference.changed.clone();
+        // A reload would cut the links that were made with that authority, and fail the writes on them.
+        let is_gentler = self.difference.drops_authority && check == Check::ToStop;
         self.needs_bundle().then(|| {
-            self.step(match self.difference.needs_restart {
+            self.step(match self.difference.needs_restart || is_gentler {
                 true => Action::Restart(changed, check),
                 false => Action::Reload(changed, check),
             })
@@ -472,6 +476,7 @@ mod tests {
             host.difference = Difference {
                 changed: vec!["shards"],
                 needs_restart: true,
+                drops_authority: false,
             };
         }
         survey
@@ -556,6 +561,16 @@ mod tests {
         few_copies.hosts[0].program = Program::NotStarted;
         few_copies.hosts[1].is_unapplied = true;
         assert_eq!(outline(&few_copies), "Update a?, Reload b");
+    }
+
+    #[test]
+    fn an_authority_is_dropped_with_a_restart_if_the_ring_can_spare_the_host() {
+        for (hosts, step) in [("abc", "Restart a!"), ("ab", "Reload a")] {
+            let mut survey = survey(hosts, "", view(hosts, ""));
+            survey.hosts[0].difference.changed.push("ca.pem");
+            survey.hosts[0].difference.drops_authority = true;
+            assert_eq!(outline(&survey), step);
+        }
     }
 
     #[test]

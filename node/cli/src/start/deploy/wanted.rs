@@ -295,10 +295,13 @@ impl Bundle {
             };
             changed.extend(is_changed.then_some(file));
         }
+        let trusted = installed.text(CA_CERT_FILE).unwrap_or_default();
+        let drops_authority = !bundle::trusts_all(self.text(CA_CERT_FILE), trusted);
         let (Some(old), new) = (installed.text(CONFIG_FILE), self.text(CONFIG_FILE)) else {
             return Ok(Difference {
                 changed,
                 needs_restart: true,
+                drops_authority,
             });
         };
         let keys = keys::KEYS.iter().map(|it| it.name);
@@ -317,6 +320,7 @@ impl Bundle {
         Ok(Difference {
             changed,
             needs_restart,
+            drops_authority,
         })
     }
 }

@@ -86,10 +86,7 @@ fn recency(bundle: &Fetched) -> (Option<&Version>, bool) {
 
 /// An authority that the ring has replaced may have been stolen, and must not come back.
 fn check_trusted(file: &Path, host: &NodeName, bundle: &Fetched) -> Result<(), Failure> {
-    let own = pem::parse_many(bundle::read(file)?).map_err(folder::wrong(file))?;
-    let trusted = pem::parse_many(&bundle.files[CA_CERT_FILE]).unwrap_or_default();
-    let mut authorities = own.iter().filter(|it| it.tag() == "CERTIFICATE");
-    if authorities.all(|it| trusted.contains(it)) {
+    if bundle::trusts_all(&text(bundle, CA_CERT_FILE), &bundle::read(file)?) {
         return Ok(());
     }
     let why = format!(

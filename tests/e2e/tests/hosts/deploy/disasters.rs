@@ -94,13 +94,11 @@ fn a_rebuilt_folder_replaces_the_authority_and_adds_a_host_while_the_ring_serves
     site.settle();
     site.run(
         r#"
-        cd chordite-ring
-        apply() { chordite init --dir . $hosts; command chordite deploy --dir . < /dev/null; }
-        for host in $hosts; do chordite ca renew ca --out $host; done
+        apply() { chordite init $hosts; chordite deploy < /dev/null; }
+        for host in $hosts; do chordite ca renew chordite-ring/ca --out chordite-ring/$host; done
         apply
-        sed -i '/END CERTIFICATE/q' ca/ca.pem
+        sed -i '/END CERTIFICATE/q' chordite-ring/ca/ca.pem
         apply
-        cd ..
         same "$(grep -c 'BEGIN CERTIFICATE' hosts/10.77.0.1/etc/chordite/ca.pem)" 1
         chordite init --add 10.77.0.4
         chordite deploy < /dev/null
