@@ -12,7 +12,7 @@ use harness::process::{Finished, Process};
 use harness::resp::{Client, Reply};
 use harness::serve::{Plan, Serve};
 use harness::test_slots::Permit;
-use harness::{binaries, http};
+use harness::{binaries, http, ports};
 use proto::id::Id;
 use rustix::process::Signal;
 
@@ -226,7 +226,8 @@ fn another_peer_port_gives_a_node_no_empty_folder() {
     let _permit = Permit::take(1);
     let [plan] = plans();
     let plan = plan.start_ready().end(Signal::TERM);
-    let refused = run(&plan, &["serve", "--set", "p2p_address=127.0.0.1:1"]);
+    let address = format!("p2p_address=127.0.0.1:{}", ports::reserve(1));
+    let refused = run(&plan, &["serve", "--set", &address]);
     assert_eq!(refused.code, Some(3), "{refused:?}");
     let found = format!("{} has the data of this node", folder(&plan).display());
     assert!(refused.stderr.contains(&found), "{refused:?}");
