@@ -91,6 +91,7 @@ impl Admission {
         claims: Claims,
         request_claims: Arc<AtomicUsize>,
         rate_limits: Arc<RateLimits>,
+        ready: ReadyQueue,
     ) -> Self {
         let request_pool = RequestPool::new(
             request_claims,
@@ -105,7 +106,7 @@ impl Admission {
             memory: Rc::clone(&buffers.share),
             buffers,
             window: Share::new(WINDOW_BYTES),
-            ready: ReadyQueue::default(),
+            ready,
             shortage: Notify::default(),
             rate_limits,
         }

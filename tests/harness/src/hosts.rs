@@ -58,7 +58,7 @@ impl Hosts {
     }
 
     /// Writes the files of a host, and lets `start` run it.
-    pub(crate) fn start_with(&mut self, host: usize, start: impl FnOnce(Plan) -> Serve) {
+    pub fn start_with(&mut self, host: usize, start: impl FnOnce(Plan) -> Serve) {
         self.plans[host].write(&self.authority);
         self.running.insert(host, start(self.plans[host].clone()));
     }

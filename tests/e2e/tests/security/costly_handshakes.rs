@@ -9,9 +9,9 @@ use std::{fs, thread};
 
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
-use harness::ports;
 use harness::rounds::sweep;
 use harness::serve::Plan;
+use harness::{ports, skip};
 use redis::{Client, Commands as _, Connection, TlsCertificates};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
@@ -50,6 +50,21 @@ fn clients_and_peers_are_served_beside_handshakes_with_p384_at_each_port() {
             hosts.wait_page(0, "/readyz", 200, "");
         });
     }
+}
+
+/// More handshakes waited for the shard than it had places, so it closed those of honest peers.
+#[test]
+fn a_node_with_few_files_closes_no_link_whose_handshake_waits_for_its_turn() {
+    let Some(prlimit) = skip::find("prlimit") else {
+        return;
+    };
+    let mut hosts = RingBuilder::new(1).set(&["shards = 1"]).busy().plan();
+    hosts.start_with(0, |plan| {
+        plan.start_under(&prlimit, &["--nofile=1024:1024"])
+    });
+    hosts.wait_in_sync();
+    let p2p = hosts.plans[0].at(1).parse().expect("an address");
+    beside_strangers(p2p, || (0..5).for_each(|_| drop(hosts.native(0))));
 }
 
 fn connect(plan: &Plan) -> Connection {
