@@ -22,6 +22,7 @@ use proto::planted::{self, Bug};
 use proto::slot::Slot;
 
 use crate::SharedView;
+use crate::unhashed::Unhashed;
 
 /// The place of this host.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -29,6 +30,8 @@ pub struct Placement {
     pub name: NodeName,
     params: RingParams,
     view: SharedView,
+    /// The last view with other hosts before the ring began to lose them.
+    whole_view: Unhashed<Option<SharedView>>,
     /// For each own virtual node in the view, the first virtual nodes of the other hosts after it,
     /// the nearest first.
     after: Vec<Vec<Peer>>,
@@ -82,6 +85,7 @@ impl Placement {
             name: name.clone(),
             params: params.clone(),
             view: SharedView::default(),
+            whole_view: Unhashed(None),
             after: Vec::new(),
             copies,
             wanted: [(name.clone(), copies)].into(),
@@ -115,7 +119,16 @@ impl Placement {
             self.after = own.map(|own| self.distinct_hosts(own)).collect();
             self.stretches = StretchCache::default();
         }
+        if self.has_others() && (self.lost.is_empty() || self.whole_view.0.is_none()) {
+            self.whole_view.0 = Some(SharedView::clone(view));
+        }
         has_changed
+    }
+
+    /// Goes back to the last view with other hosts, if this host has lost them all. Returns whether it has done so.
+    pub(crate) fn recall_others(&mut self, kept_until: Duration) -> bool {
+        let whole = self.whole_view.0.clone().filter(|_| !self.has_others());
+        whole.is_some_and(|view| self.set_view(&view, kept_until))
     }
 
     fn distinct_hosts(&self, own: &OwnMember) -> Vec<Peer> {

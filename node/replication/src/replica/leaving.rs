@@ -39,7 +39,10 @@ impl Replica {
     /// only ends the wait of `retire`.
     pub(super) fn leave(&mut self, copies: &dyn Copies, now: Now) {
         self.leaves_by = None;
-        if std::mem::replace(&mut self.host.departure.is_leaving, true) {
+        // A host that leaves while it is cut off gets no further view, and would have no host to offer its copies to.
+        let has_recalled =
+            self.host.departure.is_gone && self.host.placement.recall_others(now.mono);
+        if std::mem::replace(&mut self.host.departure.is_leaving, true) && !has_recalled {
             return;
         }
         // A host without records need not wait for neighbours that it cannot reach. Records on their way to the disk

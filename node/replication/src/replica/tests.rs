@@ -760,3 +760,16 @@ const LOG: LogConfig = LogConfig {
     space_percent: 200,
     seed: 0,
 };
+
+/// Regression: the last view had no other host, so the copy was never offered, and the host never ended.
+#[test]
+fn a_host_that_has_lost_all_others_while_it_leaves_still_offers_its_copy() {
+    let mut node = TestHost::new();
+    node.store(0);
+    node.see(node.peers[..1].to_vec());
+    node.see(Vec::new());
+    node.replica.retire(true, &node.records, node.now);
+    let offers = node.pass(Duration::from_secs(3));
+    assert_eq!(offers.first().map(|it| &it.0), Some(&node.others[0]));
+    assert!(!node.replica.has_handed_over());
+}
