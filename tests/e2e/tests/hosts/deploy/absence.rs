@@ -5,6 +5,7 @@ use harness::test_slots::Permit;
 use crate::hosts::procedures::site::Site;
 
 #[test]
+#[ignore = "long: three hosts, and the plan has a unit test"]
 fn a_leaked_password_is_changed_while_a_host_is_down_and_the_next_run_brings_it_up_to_date() {
     if !Site::can_run() {
         return;

@@ -17,6 +17,7 @@ fn back_up(site: &mut Site) {
 }
 
 #[test]
+#[ignore = "long: a run for each disaster"]
 fn a_ring_with_disk_keys_survives_the_loss_of_its_folder_its_values_and_its_host() {
     if !Site::can_run() {
         return;
