@@ -61,6 +61,7 @@ what = "join"
 #[test]
 #[ignore = "long: a browser"]
 fn the_hops_are_those_of_the_simulator() {
+    let _permit = Permit::take(12);
     let out = workdir::create("forecast");
     let args = "--dev 12 --set successors=4 --set finger_bits=1 --session 20s --return 2s \
                 --lookup-modes recursive --duration 20s";
@@ -89,6 +90,7 @@ fn the_hops_are_those_of_the_simulator() {
 #[test]
 #[ignore = "long: 32 nodes"]
 fn with_the_preset_paper_the_mean_path_is_half_of_log2_n() {
+    let _permit = Permit::whole_machine();
     let out = workdir::create("paper");
     let args = "--dev 32 --preset paper --connections 32 --session 100h --duration 20s \
                 --timeout 120s";
@@ -173,6 +175,7 @@ fn a_script_ends_nodes_in_its_order() {
 #[test]
 #[ignore = "long: a pause of 4 s"]
 fn a_paused_node_causes_late_answers_and_no_old_value() {
+    let _permit = Permit::take(3);
     let out = workdir::create("paused");
     let script = out.join("script.toml");
     // Paused nodes get new requests only if no other node takes them.
@@ -191,6 +194,7 @@ fn a_paused_node_causes_late_answers_and_no_old_value() {
 #[test]
 #[ignore = "long: a pause of 6 s"]
 fn a_slow_failover_shows_although_the_silent_node_gets_no_requests() {
+    let _permit = Permit::take(3);
     let out = workdir::create("slow-failover");
     let script = out.join("script.toml");
     fs::write(&script, "[[event]]\nat = 2.5\nwhat = 'pause'\nreturn = 6")
@@ -215,6 +219,7 @@ fn a_slow_failover_shows_although_the_silent_node_gets_no_requests() {
 #[test]
 #[ignore = "long: two rings"]
 fn a_cache_has_lost_a_value_only_if_it_has_evicted_none() {
+    let _permit = Permit::take(3);
     let out = workdir::create("cache-churn");
     let forgetful = ["--set", "data_dir=", "--set", "eviction=allkeys-lru"];
     assert_eq!(without_two_owners(&forgetful, &out), Some(1));
@@ -322,6 +327,7 @@ fn the_judge_passes_a_ring_that_refuses_what_it_does_not_hold() {
 #[test]
 #[ignore = "long: silent hosts"]
 fn commands_end_the_nodes_of_other_hosts() {
+    let _permit = Permit::take(3);
     let (authority, dir) = (Authority::create("test"), workdir::create("hosts"));
     let mut nodes: Vec<Serve> = Vec::new();
     let first = Plan::local("churn").set("stabilize_interval = 100ms");
