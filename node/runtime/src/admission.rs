@@ -91,7 +91,6 @@ impl Admission {
         claims: Claims,
         request_claims: Arc<AtomicUsize>,
         rate_limits: Arc<RateLimits>,
-        ready: ReadyQueue,
     ) -> Self {
         let request_pool = RequestPool::new(
             request_claims,
@@ -106,7 +105,7 @@ impl Admission {
             memory: Rc::clone(&buffers.share),
             buffers,
             window: Share::new(WINDOW_BYTES),
-            ready,
+            ready: ReadyQueue::default(),
             shortage: Notify::default(),
             rate_limits,
         }

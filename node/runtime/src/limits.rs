@@ -111,7 +111,7 @@ pub(crate) const SLICES_PER_PASS: usize = 64;
 pub(crate) const HANDSHAKES_PER_PASS: usize = 2;
 
 /// Number of links, or of clients, that wait for a step of their handshake at which no further one
-/// is accepted. It is lower if the node has few open files.
+/// is accepted.
 pub(crate) const HANDSHAKES_WAITING_MAX: usize = 64;
 
 /// Bytes that the requests in progress of one API connection may hold: values to be stored, answers

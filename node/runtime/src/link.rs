@@ -37,6 +37,7 @@ mod dial_back;
 mod end;
 pub(crate) mod home;
 mod partitions;
+mod queue_time;
 mod send_queue;
 mod sent_bytes;
 mod session;
@@ -338,6 +339,13 @@ impl Links {
         self.strangers.borrow_mut().pop_front()
     }
 
+    /// The time left to a handshake that began at `since`, before it may be closed. `None` if it is over.
+    fn grace_of(&self, number: u64, since: Duration) -> Option<Duration> {
+        let (accepted, now) = (self.accepted.borrow(), self.shell.read_clock());
+        let link = accepted.get(&number).filter(|link| !link.is_up())?;
+        Some((since + HANDSHAKE_AGE_MIN + link.queue_time.get().total(now)).saturating_sub(now))
+    }
+
     /// Removes links that are up or have ended from the front of `strangers`.
     fn forget_known(&self) {
         let accepted = self.accepted.borrow();
@@ -414,8 +422,8 @@ impl Acceptor for Links {
     }
 
     /// Waits until there is room for the links of one turn. If all places are taken, closes the
-    /// oldest links that have not finished their handshake, but none younger than
-    /// [`HANDSHAKE_AGE_MIN`].
+    /// oldest links that have not finished their handshake, but each peer gets
+    /// [`HANDSHAKE_AGE_MIN`] for its own part.
     async fn make_room(&self) {
         let shell = &self.shell;
         shell
@@ -431,11 +439,12 @@ impl Acceptor for Links {
         while left > room
             && let Some((number, since)) = self.oldest_stranger()
         {
-            let rest = (since + HANDSHAKE_AGE_MIN).saturating_sub(shell.now().mono);
-            if !rest.is_zero() {
+            while let Some(rest) = self.grace_of(number, since).filter(|it| !it.is_zero()) {
                 time::sleep(rest).await;
             }
             let accepted = self.accepted.borrow();
+            // Other links may have ended meanwhile.
+            left = left.min(accepted.len());
             if let Some(link) = accepted.get(&number).filter(|link| !link.is_up()) {
                 link.displace();
                 left -= 1;

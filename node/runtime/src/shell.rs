@@ -54,7 +54,6 @@ use crate::admission::buffer_pool::Claims;
 use crate::admission::fair_queue::Supply;
 use crate::admission::rate_limits::RateLimits;
 use crate::admission::ready_queue::LoopWaker;
-use crate::admission::ready_queue::ReadyQueue;
 use crate::founding::SharedFounding;
 use crate::io::clock::{self, Clock};
 use crate::io::deadlines::Deadlines;
@@ -208,7 +207,6 @@ impl Shell {
                 ports.claims,
                 ports.request_claims,
                 ports.rate_limits,
-                ReadyQueue::within(&ports.connections_max),
             ),
             first_sends: Rc::default(),
             connections_max: ports.connections_max,

@@ -285,7 +285,6 @@ mod tests {
             Claims::default(),
             Default::default(),
             RateLimits::new(&config),
-            Default::default(),
         );
         let account = Account::new(&admission);
         account.set_load(500);

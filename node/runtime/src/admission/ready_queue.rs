@@ -21,7 +21,6 @@ use monoio::net::UnixStream;
 use monoio::time;
 
 use super::fair_queue::{FairQueue, Need, Place, Supply};
-use crate::io::descriptors::{ConnectionsMax, accepts_per_turn};
 use crate::io::notify::Notify;
 use crate::limits::{
     HANDSHAKES_PER_PASS, HANDSHAKES_WAITING_MAX, SLICES_PER_PASS, TURN_MAX, WORK_PER_LOOK,
@@ -59,14 +58,13 @@ pub(crate) enum Want {
 }
 
 /// Connections that wait in the order of their arrival.
+#[derive(Default)]
 struct WaitQueue {
     waiting: RefCell<VecDeque<Rc<Notify>>>,
     /// Connections that were woken but found the turn's time used up: they come first in the next
     /// turn.
     called: RefCell<VecDeque<Rc<Notify>>>,
     len: Cell<usize>,
-    /// The length at which the ports of this queue stop accepting.
-    len_max: usize,
     /// The connections that this pass still serves when its time is used up.
     owed: Cell<usize>,
     /// Notified when the queue has room again. The acceptors of several ports may wait for that.
@@ -74,16 +72,6 @@ struct WaitQueue {
 }
 
 impl ReadyQueue {
-    /// The handshakes that wait for the shard, and those that a turn accepts, have to fit into its
-    /// places. Otherwise it would close some to make room, although only the shard itself is slow.
-    pub(crate) fn within(limits: &ConnectionsMax) -> Self {
-        Self {
-            handshakes: WaitQueue::up_to(accepts_per_turn(limits.accepted)),
-            client_handshakes: WaitQueue::up_to(accepts_per_turn(limits.of_acceptor())),
-            ..Self::default()
-        }
-    }
-
     /// Counts work done for connections in this turn. `now` reads the clock.
     pub(crate) fn spend(&self, work: usize, now: impl FnOnce() -> Duration) {
         let work = self.work.get() + work;
@@ -233,26 +221,9 @@ impl ReadyQueue {
     }
 }
 
-impl Default for WaitQueue {
-    fn default() -> Self {
-        Self::up_to(HANDSHAKES_WAITING_MAX)
-    }
-}
-
 impl WaitQueue {
-    fn up_to(len_max: usize) -> Self {
-        Self {
-            waiting: RefCell::default(),
-            called: RefCell::default(),
-            len: Cell::default(),
-            len_max: len_max.min(HANDSHAKES_WAITING_MAX),
-            owed: Cell::default(),
-            shortened: tokio::sync::Notify::new(),
-        }
-    }
-
     fn is_full(&self) -> bool {
-        self.len.get() >= self.len_max
+        self.len.get() >= HANDSHAKES_WAITING_MAX
     }
 
     fn push(&self, wait_queue: &RefCell<VecDeque<Rc<Notify>>>, reader: &Rc<Notify>) {

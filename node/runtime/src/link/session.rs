@@ -23,6 +23,7 @@ use storage::store::Eviction;
 use self::client::Usage;
 use self::sending::write_frames;
 use super::end::LinkEnd;
+use super::queue_time::QueueTime;
 use super::send_queue::SendQueue;
 use super::sent_bytes::SentBytes;
 use super::{Links, dial_back};
@@ -49,6 +50,7 @@ pub(crate) struct PeerLink {
     pub(super) settled: Gate,
     /// When the present attempt to connect began. It is taken away to start another one.
     pub(super) connecting_since: Cell<Option<Duration>>,
+    pub(super) queue_time: Cell<QueueTime>,
     queue: RefCell<SendQueue>,
     writer: Notify,
     is_paused: Cell<bool>,
@@ -96,6 +98,7 @@ impl PeerLink {
             peer: OnceCell::new(),
             settled: Gate::default(),
             connecting_since: Cell::default(),
+            queue_time: Cell::default(),
             queue: RefCell::default(),
             writer: Notify::default(),
             is_paused: Cell::new(false),
@@ -403,11 +406,13 @@ impl PeerLink {
             return self.client_turn(shell).await;
         }
         if self.is_stranger() {
+            self.queue_time.update(|it| it.begin(shell.read_clock()));
             shell
                 .admission
                 .ready
                 .turn(Want::Handshake, &self.account.reader)
                 .await;
+            self.queue_time.update(|it| it.end(shell.read_clock()));
         } else if shell.admission.ready.is_turn_over() {
             shell
                 .admission

@@ -52,7 +52,7 @@ fn clients_and_peers_are_served_beside_handshakes_with_p384_at_each_port() {
     }
 }
 
-/// More handshakes waited for the shard than it had places, so it closed those of honest peers.
+/// The handshakes that waited for the shard filled its places, so it closed those of honest peers.
 #[test]
 fn a_node_with_few_files_closes_no_link_whose_handshake_waits_for_its_turn() {
     let Some(prlimit) = skip::find("prlimit") else {
