@@ -284,6 +284,8 @@ fn a_generator_without_a_target_says_so() {
 
 #[test]
 fn the_durable_floors_answer_the_generator_and_report_their_batches() {
+    // Each turn needs a sync within its 0.2 s, which the writes of other tests can hold up.
+    let _permit = Permit::whole_machine();
     let dir = workdir::create("durable-floors");
     let scenario = include_str!("../../../../bench/scenarios/durable_batches.toml");
     let written = run_scenario(&dir, scenario, &["--rounds", "1", "--seconds", "0.2"]);
