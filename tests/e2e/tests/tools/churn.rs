@@ -219,10 +219,10 @@ fn a_slow_failover_shows_although_the_silent_node_gets_no_requests() {
 #[test]
 #[ignore = "long: two rings"]
 fn a_cache_has_lost_a_value_only_if_it_has_evicted_none() {
-    let _permit = Permit::take(3);
     let out = workdir::create("cache-churn");
     let forgetful = ["--set", "data_dir=", "--set", "eviction=allkeys-lru"];
     assert_eq!(without_two_owners(&forgetful, &out), Some(1));
+    let _permit = Permit::take(3);
     let page = || fs::read_to_string(out.join("report.html")).expect("a page");
     assert!(page().contains("values lost after the run"));
     let args = "--dev 3 --set minority=refuse --set eviction=allkeys-lru --set memory_max=16MiB \
