@@ -5,9 +5,10 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::Command;
 
+use crate::test_slots::Permit;
 use crate::{binaries, skip};
 
-/// The program `chordite` of the release, 0.4.0.
+/// The program `chordite` of the release, 0.4.0. The caller must hold no permit, because a build waits for all.
 pub fn chordite() -> Option<PathBuf> {
     of_revision("d7667e06")
 }
@@ -24,6 +25,8 @@ fn of_revision(revision: &str) -> Option<PathBuf> {
     if program.exists() {
         return Some(program);
     }
+    // The compiler would starve the rings and clients of other tests.
+    let _permit = Permit::whole_machine();
     let root = binaries::workspace_dir().display().to_string();
     let archive = dir.join("source.tar").display().to_string();
     let exported = skip::program("git", &["-C", &root, "archive", "-o", &archive, revision])?;
