@@ -92,8 +92,7 @@ pub(super) async fn read(
     let wanted = entries(&body)?;
     let (mut out, mut done) = (Vec::new(), 0);
     while done < wanted.len() && out.len() < BLOCK_BYTES {
-        // The first values tell whether many fit.
-        let next = &wanted[done..wanted.len().min(done + done.clamp(1, READS_MAX))];
+        let next = &wanted[done..wanted.len().min(done + reads_after(done, out.len()))];
         let (node, kept_bytes) = (&node, &AtomicUsize::new(0));
         let answers = try_join_all((0..next.len()).map(|index| async move {
             let found = match kv::ask(node, Request::get(next[index].key)).await? {
@@ -123,6 +122,13 @@ pub(super) async fn read(
         }
     }
     Ok(([(COUNT, done.to_string())], out))
+}
+
+/// The number of keys to read at once when `done` keys have filled `bytes` of a block. Each batch waits for a majority
+/// of the hosts, so it tries to fill the block. The batches at least double, in case the first values were the longest.
+fn reads_after(done: usize, bytes: usize) -> usize {
+    let fitting = ((BLOCK_BYTES - bytes) * done).div_ceil(bytes.max(1));
+    fitting.max(done).clamp(1, READS_MAX)
 }
 
 #[derive(Deserialize)]
@@ -239,3 +245,16 @@ const KEPT_BYTES_MAX: usize = 4 * BLOCK_BYTES;
 const WRITES_MAX: usize = 256;
 /// The bits above these in a cursor are the database.
 const CURSOR_BITS: u32 = 56;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_second_batch_fills_a_block_with_values_of_equal_length() {
+        assert_eq!(reads_after(0, 0), 1);
+        assert_eq!(reads_after(1, BLOCK_BYTES / 16 + 40), 15);
+        assert_eq!(reads_after(1, 100), READS_MAX);
+        assert_eq!(reads_after(8, BLOCK_BYTES - 1), 8);
+    }
+}
