@@ -61,7 +61,7 @@ fn a_host_steps_aside_with_any_settings() {
         (3, &["fsync = never"]),
         (3, &["io_driver = epoll"]),
         (3, &["minority = serve"]),
-        (2, &[]),
+        (2, &["minority = serve"]),
         (5, &[]),
     ];
     for (hosts, settings) in rings {
@@ -128,6 +128,25 @@ fn without_a_healthy_majority_no_slot_moves_and_all_resumes() {
             expect_served(hosts);
         }
     });
+}
+
+#[test]
+#[ignore = "long: waits for a hang"]
+fn a_ring_of_two_waits_for_its_disk_and_resumes() {
+    let Some(ring) = DiskRing::plan(RingBuilder::new(2)) else {
+        return;
+    };
+    let ring = ring.start();
+    let hosts = &ring.hosts;
+    ring.count_during(|| {
+        let frozen = ring.disks[HUNG].freeze();
+        hosts.wait_page(HUNG, "/readyz?verbose", 503, "the disk hangs");
+        let reply = write_once(hosts);
+        assert!(matches!(reply, Reply::Error(_)), "{reply:?}");
+        drop(frozen);
+        hosts.wait_in_sync();
+    });
+    expect_served(hosts);
 }
 
 /// Regression: while the second host refused records, the slots that the first one had refused tried again
