@@ -82,5 +82,5 @@ fn wait_until_idle(pid: u32) {
 
 const REQUESTS: u64 = 10_000;
 
-/// It is about 2 % above the highest count that was measured.
+/// It is just above the count on an idle machine. On a busy one, the timers of the node add to the count.
 const BOUND: u64 = 11_100;

@@ -522,9 +522,11 @@ impl Shell {
         self.switch_to("answers, messages and the log");
         self.settle();
         let connections = self.connections();
-        for name in connections.iter().flat_map(|it| it.take_unreachable()) {
-            self.input(|core, now| core.handle_unreachable(&name, false, now));
-            self.settle();
+        if let Some(connections) = &connections {
+            for name in connections.take_unreachable() {
+                self.input(|core, now| core.handle_unreachable(&name, false, now));
+                self.settle();
+            }
         }
         self.mail.flush();
         if let Some(peers) = connections.as_ref().and_then(|it| it.poll_congestion()) {
@@ -549,8 +551,8 @@ impl Shell {
         self.advance_pulse();
         self.busy.notify();
         self.turned.notify();
-        // The last steps may have begun the next turn.
-        if !self.clock.is_read() {
+        // The last steps may have begun the next turn, and a lone thread has no visitors.
+        if !self.clock.is_read() && self.look(Core::threads_running) > 1 {
             self.core.lend(self.clock.wall_reading());
         }
     }

@@ -164,12 +164,15 @@ pub(crate) fn thread_time() -> Duration {
 /// The processor time of this thread at `now`, a monotonic time that the caller has just read.
 pub(crate) fn thread_time_at(now: Duration) -> Duration {
     thread_local!(static LAST: Cell<Option<(Duration, Duration)>> = const { Cell::new(None) });
-    let (at, time) = LAST
-        .get()
-        .filter(|(at, _)| now.saturating_sub(*at) < Duration::from_millis(1))
-        .unwrap_or_else(|| (now, cpu_time(ClockId::ThreadCPUTime)));
-    LAST.set(Some((at, time)));
-    time + now.saturating_sub(at)
+    if let Some((at, time)) = LAST.get()
+        && let age = now.saturating_sub(at)
+        && age < Duration::from_millis(1)
+    {
+        return time + age;
+    }
+    let time = cpu_time(ClockId::ThreadCPUTime);
+    LAST.set(Some((now, time)));
+    time
 }
 
 #[cfg(test)]

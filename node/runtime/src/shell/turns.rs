@@ -36,7 +36,10 @@ impl Turns {
     /// The turn goes on with this work.
     pub(super) fn switch(&mut self, cause: Cause, now: Duration) {
         let (last, since) = std::mem::replace(&mut self.work, (cause, now));
-        self.longest = self.longest.max((now.saturating_sub(since), last));
+        let length = now.saturating_sub(since);
+        if length > self.longest.0 {
+            self.longest = (length, last);
+        }
     }
 
     /// `cpu` reads the thread's processor time.
