@@ -25,8 +25,6 @@ fn of_revision(revision: &str) -> Option<PathBuf> {
     if program.exists() {
         return Some(program);
     }
-    // The compiler would starve the rings and clients of other tests.
-    let _permit = Permit::whole_machine();
     let root = binaries::workspace_dir().display().to_string();
     let archive = dir.join("source.tar").display().to_string();
     let exported = skip::program("git", &["-C", &root, "archive", "-o", &archive, revision])?;
@@ -41,6 +39,8 @@ fn of_revision(revision: &str) -> Option<PathBuf> {
     build.args(["build", "--locked", "--workspace", "--bin", "chordite"]);
     build.args(["--target-dir", "../target"]);
     build.args(PROFILE.iter().flat_map(|setting| ["--config", *setting]));
+    // The compiler would starve the rings and clients of other tests.
+    let _permit = Permit::whole_machine();
     for mut step in [unpack, build] {
         let done = step.current_dir(&dir).output().expect("it can be started");
         let errors = String::from_utf8_lossy(&done.stderr);

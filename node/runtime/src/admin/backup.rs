@@ -125,7 +125,8 @@ pub(super) async fn read(
 }
 
 /// The number of keys to read at once when `done` keys have filled `bytes` of a block. Each batch waits for a majority
-/// of the hosts, so it tries to fill the block. The batches at least double, in case the first values were the longest.
+/// of the hosts, so it tries to fill the block. It has at least `done` keys, in case the first values were the longest.
+/// Little is read in vain, because `chordite backup` names only twice as many keys as its last block took.
 fn reads_after(done: usize, bytes: usize) -> usize {
     let fitting = ((BLOCK_BYTES - bytes) * done).div_ceil(bytes.max(1));
     fitting.max(done).clamp(1, READS_MAX)
@@ -251,7 +252,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_second_batch_fills_a_block_with_values_of_equal_length() {
+    fn a_batch_has_the_keys_that_probably_fit() {
         assert_eq!(reads_after(0, 0), 1);
         assert_eq!(reads_after(1, BLOCK_BYTES / 16 + 40), 15);
         assert_eq!(reads_after(1, 100), READS_MAX);
