@@ -43,14 +43,14 @@ fn pools_and_bursts_of_ten_times_the_size_are_served() {
     if !open_files::are_available(12_000) {
         return;
     }
-    let (hosts, _) = start(&["buffers_max = 32MiB"]);
+    let (hosts, _) = start_alone(&["buffers_max = 32MiB"]);
     pools::idle_redis_clients_give_their_buffers_back(&hosts, 2_000);
     pools::idle_native_clients_give_their_buffers_back(&hosts, 200);
     handshakes::warnings_of_rustls_are_limited(&hosts, 200);
     subscribers::a_burst_of_long_messages_closes_no_reader(&hosts, 200, 40);
     subscribers::a_burst_of_long_messages_closes_no_reader(&hosts, 20, 200);
     drop(hosts);
-    let (hosts, _) = start(&[]);
+    let (hosts, _) = start_alone(&[]);
     // The sockets take a whole burst, and the kernel drops packets when they exceed `tcp_mem`. So each has at most 1 GB.
     for (subscribers, messages) in [(1_000, 100), (200, 1_000), (4_000, 50)] {
         subscribers::all_get_a_burst(&hosts, subscribers, messages);
@@ -64,7 +64,7 @@ fn an_https_pool_of_ten_times_the_size_is_served() {
     if !open_files::are_available(8_000) {
         return;
     }
-    let (_hosts, https) = start(&["buffers_max = 32MiB"]);
+    let (_hosts, https) = start_alone(&["buffers_max = 32MiB"]);
     pools::all_https_requests_are_answered(https, 2_000);
 }
 
@@ -74,13 +74,18 @@ fn idle_clients_give_their_buffers_back_with_epoll_and_without_tls() {
     pools::idle_redis_clients_give_their_buffers_back(&hosts, 20);
 }
 
-/// The ring of `init`, and the HTTPS port of its first host.
 fn start(settings: &[&str]) -> (Hosts, SocketAddr) {
-    let mut hosts = RingBuilder::new(3)
-        .set(&endpoint::tls_settings())
-        .set(settings)
-        .busy()
-        .plan();
+    start_with_https(RingBuilder::new(3).set(settings).busy())
+}
+
+/// Thousands of clients need the whole machine: if they wait seconds for a core, the node takes them for stalled.
+fn start_alone(settings: &[&str]) -> (Hosts, SocketAddr) {
+    start_with_https(RingBuilder::new(3).set(settings).alone())
+}
+
+/// The ring of `init`, and the HTTPS port of its first host.
+fn start_with_https(ring: RingBuilder) -> (Hosts, SocketAddr) {
+    let mut hosts = ring.set(&endpoint::tls_settings()).plan();
     let https = SocketAddr::from(([127, 0, 0, 1], ports::reserve(1)));
     hosts.plans[0]
         .settings
