@@ -10,7 +10,7 @@ pub const fn resident_of_shards(memory_max: u64, buffers_max: u64, shards: u8) -
     used + used / 4 + BASE_BYTES + further_shards_bytes(shards)
 }
 
-/// The memory that the threads without a shard add, once all of them have had clients. [`BASE_BYTES`] covers the first
+/// The memory that the threads without a shard add, once all of them have had clients. `BASE_BYTES` covers the first
 /// threads of any kind.
 #[must_use]
 pub const fn resident_of_spare_threads(threads: u8, shards: u8) -> u64 {
