@@ -59,11 +59,10 @@ impl Stored {
 impl RingArgs {
     /// Reads all values of the ring.
     pub(super) fn copy_ring(&self, sink: &mut Sink<'_>) -> Result<(), Failure> {
-        let mut cursor = 0;
+        let (mut cursor, mut count) = (0, KEYS_MAX);
         loop {
             let listed = self.ask("GET", &format!("/backup?cursor={cursor}"), &[])?;
             let mut left = &Entry::read_all(&listed.body).ok_or_else(garbled)?[..];
-            let mut count = KEYS_MAX;
             while !left.is_empty() {
                 let mut keys = Vec::new();
                 for entry in left.iter().take(count) {
@@ -74,7 +73,10 @@ impl RingArgs {
                 let block = self.ask("POST", "/backup", &keys)?;
                 let done = number(&block, "chordite-count")? as usize;
                 left = left.get(done..).filter(|_| done > 0).ok_or_else(garbled)?;
-                count = KEYS_MAX.min(2 * done);
+                // The rest of a listing does not show how many keys fill a block.
+                if !left.is_empty() {
+                    count = KEYS_MAX.min(2 * done);
+                }
                 sink(&block.body)?;
             }
             cursor = number(&listed, "chordite-cursor")?;
