@@ -192,11 +192,7 @@ impl Node {
         let founding = SharedFounding::new(data.as_ref(), config)
             .map_err(|error| system("reading random bytes", error))?;
         let other_mode = OtherMode::new(config);
-        let seats = Seats::new(if config.has_visits && count > 1 {
-            config.shards
-        } else {
-            0
-        });
+        let seats = Seats::new(if config.has_visits { config.shards } else { 0 });
         let (disk_queue, lender) = (Arc::default(), data::pool::lender(config.shards));
         let generations = generations(seed()?);
         let (booker, request_claims) = (booker(config.shards), Arc::default());
