@@ -304,7 +304,7 @@ impl Clients {
         // The route adds up all attempts, whereas the path is that of the last one.
         if let Answer::Owner(found) = &answer
             && let steps = found.path.len()
-            && steps > STEPS_MAX.into()
+            && steps > world.setup.hops_max().into()
         {
             return Err(format!(
                 "node {node} answers {ticket:?} after {steps} steps"
@@ -549,10 +549,6 @@ fn note_coverage(answer: &Answer<Vec<u8>>, coverage: &mut Coverage) {
     coverage.hit_if(RarePath::DeadHopPassed, route.timeouts > 0);
     coverage.hit_if(RarePath::LongWay, route.rpcs >= 3);
 }
-
-/// More steps than one attempt of a lookup may take. It is above the hop limit, 2·log2 N + s, of every ring
-/// simulated here, even when members overestimate N because their neighbours lie close together.
-pub(super) const STEPS_MAX: u16 = 64;
 
 /// How long after its deadline an answer may still come: requests are checked for their deadlines
 /// only from time to time, and turns can be long.

@@ -156,6 +156,13 @@ impl Setup {
         self.uneven_shards.get(node).copied().unwrap_or(self.shards)
     }
 
+    /// More hops than one attempt of a lookup may take. Chord's limit, 2·log2 N + s, is below 64 in every ring simulated
+    /// here, even when members overestimate N because their neighbours lie close together. Kademlia's limit also allows
+    /// for the virtual nodes between two contacts.
+    pub(super) fn hops_max(&self) -> u16 {
+        64 + self.kademlia.map_or(0, |_| 2 * self.virtual_nodes)
+    }
+
     /// The zone of a node. Nodes take turns with the zones.
     pub(super) fn zone_of(&self, name: &NodeName) -> Zone {
         if self.zones == 0 {

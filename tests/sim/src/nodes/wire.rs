@@ -12,7 +12,6 @@ use proto::founding_id::{FoundingId, Told};
 use proto::message::Message;
 use proto::peer::NodeName;
 
-use super::clients::STEPS_MAX;
 use super::host::{Input, Place};
 use super::link::{Cargo, Link, LinkId, Status};
 use super::net::{Side, nanos};
@@ -214,13 +213,14 @@ impl World {
         self.agenda.plan(self.now + nanos(time), event);
     }
 
-    /// No attempt of a lookup may go in circles.
+    /// An attempt of a lookup may circle round a silent owner, but only up to its hop limit.
     fn check_hops(&self, bytes: &[u8]) {
         let all = frames(bytes).flatten();
         for frame in all.filter(|it| it.header.kind == kind::FIND_SUCCESSOR) {
             let message = decode(&self.setup.params, &frame.header, frame.body);
             if let Ok(Message::FindSuccessor(find)) = message {
-                assert!(find.hops <= STEPS_MAX, "a lookup takes {} hops", find.hops);
+                let hops = find.hops;
+                assert!(hops <= self.setup.hops_max(), "a lookup takes {hops} hops");
             }
         }
     }
