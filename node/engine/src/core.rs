@@ -199,7 +199,8 @@ impl Core {
         };
         let slots = config.slots.iter().copied();
         let slots = slots.filter(|slot| slot.shard(config.shards) == shard);
-        let replica = Replica::new(config.copies, &config.params, name, slots.collect());
+        let mut replica = Replica::new(config.copies, &config.params, name, slots.collect());
+        replica.share_budgets(config.shards);
         let mut owner = Owner::new(owner, replica);
         owner.members = config.virtual_nodes.into();
         owner.programs.time_max = (config.copies.reach_timeout / 5).min(PROGRAM_TIME_MAX);

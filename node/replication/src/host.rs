@@ -7,6 +7,7 @@
 //! gives up no slot that the others cannot serve.
 
 mod batch_quorums;
+mod budget;
 mod claimants;
 pub(crate) mod context;
 pub(crate) mod credit;

@@ -112,6 +112,11 @@ impl Replica {
         self.host.scheduler.booker.0 = Some(booker);
     }
 
+    /// Leaves the other shards of this host their parts of what may be in flight to a peer. Call this before any input.
+    pub fn share_budgets(&mut self, shards: u8) {
+        self.host.scheduler.share_budgets(shards);
+    }
+
     /// Keeps memberships from now on. `tie` is a random number of this shard and process. The slots that this host
     /// serves get their first memberships, and all slots if it `founds` the ring.
     pub fn begin_memberships(

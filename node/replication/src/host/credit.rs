@@ -12,8 +12,11 @@ use proto::peer::NodeName;
 use proto::slot::Slot;
 use smallvec::SmallVec;
 
+use super::budget::Part;
+
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Credit {
+    pub(super) part: Part,
     /// Each `Awaited` has indices into this list, so an account is never removed, only reused.
     accounts: Vec<Account>,
     /// The founder of a new ring, and its credit, which is at most that of the others.
@@ -48,7 +51,8 @@ impl Credit {
     /// Lowers the credit of the founder, from which so many `claimants` claim all their slots at the same time. With
     /// full credit each, their requests would keep it from answering pings.
     pub(crate) fn share(&mut self, founder: &NodeName, claimants: usize) {
-        let limit = CREDIT * CLAIMANTS_WITH_FULL_CREDIT / claimants.max(CLAIMANTS_WITH_FULL_CREDIT);
+        let limit = self.part.of(CREDIT) * CLAIMANTS_WITH_FULL_CREDIT
+            / claimants.max(CLAIMANTS_WITH_FULL_CREDIT);
         self.founder = Some((founder.clone(), limit.max(1)));
     }
 
@@ -110,12 +114,12 @@ impl Credit {
                 .open
                 .checked_sub(1)
                 .expect("the request was counted");
-            account.is_spent &= account.open > account.limit(self.founder.as_ref()) / 2;
+            account.is_spent &= account.open > account.limit(self.part, self.founder.as_ref()) / 2;
         }
         // The limit is checked last, because a request that stays open has counted twice until here.
         for place in &awaited.0 {
             let account = &mut self.accounts[*place as usize];
-            account.is_spent |= account.open >= account.limit(self.founder.as_ref());
+            account.is_spent |= account.open >= account.limit(self.part, self.founder.as_ref());
         }
     }
 
@@ -150,10 +154,10 @@ impl Credit {
 }
 
 impl Account {
-    fn limit(&self, founder: Option<&(NodeName, usize)>) -> usize {
+    fn limit(&self, part: Part, founder: Option<&(NodeName, usize)>) -> usize {
         founder
             .filter(|(host, _)| *host == self.host)
-            .map_or(CREDIT, |(_, limit)| *limit)
+            .map_or(part.of(CREDIT), |(_, limit)| *limit)
     }
 }
 
@@ -163,7 +167,7 @@ impl Awaited {
     }
 }
 
-/// The most slots of a shard that wait for one peer. Distant peers and slow disks need so many.
+/// The most slots of a lone shard that wait for one peer. Distant peers and slow disks need so many.
 pub(super) const CREDIT: usize = 128;
-/// All claimants together get so many times `CREDIT` from the founder.
+/// All claimants together get so many times the usual credit from the founder.
 const CLAIMANTS_WITH_FULL_CREDIT: usize = 4;

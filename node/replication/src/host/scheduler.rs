@@ -14,6 +14,7 @@ use std::time::Duration;
 use proto::peer::NodeName;
 use proto::slot::{Slot, SlotSet};
 
+use super::budget::Part;
 use super::credit::{Credit, Queue};
 use super::pace::Pace;
 use super::rate::{Booker, Booking};
@@ -89,6 +90,11 @@ impl Scheduler {
             blocked: [(); 4].map(|()| none()),
             ..Self::default()
         }
+    }
+
+    pub(crate) fn share_budgets(&mut self, shards: u8) {
+        let part = Part::among(shards);
+        (self.credit.0.part, self.windows.0.part) = (part, part);
     }
 
     /// Whether a slot may send requests to these hosts. If not, it waits for [`Scheduler::next`].
@@ -319,6 +325,35 @@ mod tests {
         }
         assert_eq!(scheduler.next_unpaced(), Some(urgent));
         assert_eq!(scheduler.next(now), Some(first));
+    }
+
+    /// Regression: each of 16 shards had whole budgets, and clients timed out while an empty host was repaired.
+    #[test]
+    fn many_shards_send_a_peer_no_more_than_two_do() {
+        let (peer, now) = (NodeName::parse("a:1").unwrap(), Duration::ZERO);
+        for (shards, slots, kib) in [
+            (1, 128, 2_048),
+            (2, 256, 4_096),
+            (8, 256, 4_096),
+            (16, 256, 4_096),
+            (64, 1_024, 16_384),
+        ] {
+            let mut scheduler = scheduler();
+            scheduler.share_budgets(shards);
+            let asked = Slot::all().position(|slot| {
+                let must_wait = !scheduler.admit(slot, Work::Urgent, [&peer], now);
+                let credit = &mut scheduler.credit.0;
+                credit.set_awaited(&mut Awaited::default(), [&peer].into_iter());
+                must_wait
+            });
+            let pushed = Slot::all().position(|slot| {
+                let must_wait = !scheduler.admit_records(slot, &peer);
+                scheduler.windows.0.begin_push(&peer, slot, 1_024);
+                must_wait
+            });
+            let of_host = [asked, pushed].map(|it| it.unwrap() * usize::from(shards));
+            assert_eq!(of_host, [slots, kib], "{shards} shards");
+        }
     }
 
     #[test]

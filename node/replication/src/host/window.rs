@@ -10,15 +10,22 @@ use std::collections::{BTreeMap, VecDeque};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 
-/// The windows of the peers with which records are being exchanged.
+use super::budget::Part;
+
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Windows(BTreeMap<NodeName, Window>);
+pub(crate) struct Windows {
+    pub(super) part: Part,
+    /// The windows of the peers with which records are being exchanged.
+    peers: BTreeMap<NodeName, Window>,
+}
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Window {
     /// The bytes that each slot has reserved, and their sum. A slot has one message in flight to a peer at a time.
     used: BTreeMap<Slot, usize>,
     bytes: usize,
+    /// The window admits a message of any length while it has fewer bytes than this, so that every value can pass.
+    bytes_max: usize,
     /// The slots that wait for room. The peer's credit bounds their number.
     queue: VecDeque<Slot>,
     /// The expected length of the next answer.
@@ -29,7 +36,7 @@ impl Windows {
     /// Whether a slot may send or fetch records. If not, it waits for [`Windows::next`]. A slot that `is_hurried` waits
     /// at the front of the queue, because a client waits for it.
     pub(crate) fn admit(&mut self, host: &NodeName, slot: Slot, is_hurried: bool) -> bool {
-        let Some(window) = self.0.get_mut(host) else {
+        let Some(window) = self.peers.get_mut(host) else {
             return true;
         };
         // The slot gives up an earlier place in the queue if it goes on now, or moves to the front.
@@ -66,7 +73,7 @@ impl Windows {
     /// Frees the room of a slot after its step, except with the peers that still owe their answers. An idle window is
     /// dropped together with its estimate.
     pub(crate) fn release(&mut self, slot: Slot, is_awaited: impl Fn(&NodeName) -> bool) {
-        self.0.retain(|host, window| {
+        self.peers.retain(|host, window| {
             if !is_awaited(host) {
                 window.bytes -= window.used.remove(&slot).unwrap_or(0);
             }
@@ -76,28 +83,30 @@ impl Windows {
 
     /// The next waiting slot that has room now.
     pub(crate) fn next(&mut self) -> Option<Slot> {
-        let mut open = self.0.values_mut().filter(|it| it.has_room());
+        let mut open = self.peers.values_mut().filter(|it| it.has_room());
         open.find_map(|it| it.queue.pop_front())
     }
 
     #[inline]
     pub(crate) fn is_waiting(&self, slot: Slot) -> bool {
-        self.0.values().any(|it| it.queue.contains(&slot))
+        self.peers.values().any(|it| it.queue.contains(&slot))
     }
 
     fn open(&mut self, host: &NodeName) -> &mut Window {
-        self.0.entry(host.clone()).or_insert_with(|| Window {
+        let bytes_max = self.part.of(WINDOW_BYTES);
+        self.peers.entry(host.clone()).or_insert_with(|| Window {
             used: BTreeMap::new(),
             bytes: 0,
+            bytes_max,
             queue: VecDeque::new(),
-            fetch_bytes: WINDOW_BYTES,
+            fetch_bytes: bytes_max,
         })
     }
 }
 
 impl Window {
     const fn has_room(&self) -> bool {
-        self.bytes < WINDOW_BYTES
+        self.bytes < self.bytes_max
     }
 
     fn take(&mut self, slot: Slot, bytes: usize) {
@@ -107,7 +116,7 @@ impl Window {
 
 /// The most bytes of records in a message, unless a single one is longer.
 pub(crate) const MESSAGE_RECORD_BYTES_MAX: usize = 120 * 1024;
-/// A window admits a message of any length while it has fewer bytes than this, so that every value can pass.
+/// The window of a lone shard.
 const WINDOW_BYTES: usize = 2 << 20;
 
 #[cfg(test)]
