@@ -1,9 +1,9 @@
-//! Divides the credit and the window that a peer allows among the shards of a host.
+//! Divides the credit and the window for each peer among the shards of a host.
 //!
 //! The requests of all shards meet at the peer's disk. If each shard had a whole budget, 16 of them would queue so much
 //! there that a handover, which waits for several commits in a row, would outlast the deadlines of clients.
 
-/// The part of a lone shard's budget that one shard gets. It is the whole by default.
+/// The part of a budget that one shard gets. It is the whole by default.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Part {
     shards: usize,

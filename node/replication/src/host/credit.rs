@@ -167,7 +167,7 @@ impl Awaited {
     }
 }
 
-/// The most slots of a lone shard that wait for one peer. Distant peers and slow disks need so many.
+/// The most slots that wait for one peer, of which a shard gets its [`Part`]. Distant peers and slow disks need so many.
 pub(super) const CREDIT: usize = 128;
 /// All claimants together get so many times the usual credit from the founder.
 const CLAIMANTS_WITH_FULL_CREDIT: usize = 4;

@@ -329,7 +329,7 @@ mod tests {
 
     /// Regression: each of 16 shards had whole budgets, and clients timed out while an empty host was repaired.
     #[test]
-    fn many_shards_send_a_peer_no_more_than_two_do() {
+    fn up_to_16_shards_send_a_peer_no_more_than_two_do() {
         let (peer, now) = (NodeName::parse("a:1").unwrap(), Duration::ZERO);
         for (shards, slots, kib) in [
             (1, 128, 2_048),

@@ -116,7 +116,7 @@ impl Window {
 
 /// The most bytes of records in a message, unless a single one is longer.
 pub(crate) const MESSAGE_RECORD_BYTES_MAX: usize = 120 * 1024;
-/// The window of a lone shard.
+/// The longest window, of which a shard gets its [`Part`].
 const WINDOW_BYTES: usize = 2 << 20;
 
 #[cfg(test)]
