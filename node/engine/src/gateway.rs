@@ -756,6 +756,7 @@ impl Gateway {
         }
         let answer = terms.settle(answer);
         cx.outbox.answer(terms.asker, &answer);
+        self.note_progress(index, &answer, cx.now);
         if is_chained {
             // This finds the earlier requests by the operation's place in its sequence, so it precedes the removal.
             self.end_chained(index, &answer);

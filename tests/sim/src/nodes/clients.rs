@@ -301,6 +301,9 @@ impl Clients {
             ));
         };
         note_coverage(&answer, coverage);
+        if !matches!(&answer, Answer::Failed(it) if it.code != FailureCode::Invalid) {
+            self.renew_sequence(world, ticket, &asked);
+        }
         // The route adds up all attempts, whereas the path is that of the last one.
         if let Answer::Owner(found) = &answer
             && let steps = found.path.len()
@@ -389,6 +392,17 @@ impl Clients {
         asked
             .filter(|asked| asked.node == node)
             .for_each(|asked| asked.by += time);
+    }
+
+    /// A request was carried out, so the others of its connection and slot may get their whole time again.
+    fn renew_sequence(&mut self, world: &World, ticket: Ticket, ended: &Pending) {
+        let by = world.now() + world.setup().request_deadline + ANSWER_SLACK;
+        let sequence = |ticket, it: &Pending| (it.node, Connection::number_of(ticket), it.slot);
+        for (&other, asked) in &mut self.asked {
+            if ended.slot.is_some() && sequence(other, asked) == sequence(ticket, ended) {
+                asked.by = asked.by.max(by);
+            }
+        }
     }
 
     /// Fails when an answer is overdue.
