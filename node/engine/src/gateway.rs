@@ -2,7 +2,7 @@
 //!
 //! The owner comes from a lookup, or from the *arc cache*, in which the router keeps the results of earlier lookups. If
 //! it does not own the key any more, or does not answer, the gateway looks again. Every request is answered by its
-//! deadline, unless it waits for room: see [`demands`].
+//! deadline, which is extended while it waits for room, or its sequence is slow: see [`demands`] and [`deadlines`].
 //!
 //! Requests travel in batches, and keep the order of their connection: see [`pipeline`] and [`stragglers`].
 //! With `minority = refuse`, a write that may have been applied is never sent again: see [`outcome`].
@@ -14,6 +14,7 @@
 //! then [`Gateway::poll_timeout`]. Frames, answers and lookups go straight into the [`Context`].
 
 mod clocks;
+mod deadlines;
 mod demands;
 mod fallback;
 mod fences;
@@ -756,7 +757,10 @@ impl Gateway {
         }
         let answer = terms.settle(answer);
         cx.outbox.answer(terms.asker, &answer);
-        self.note_progress(index, &answer, cx.now);
+        // `Invalid` is a finding about the key, like the result of a read.
+        if !matches!(&answer, Answer::Failed(it) if it.code != FailureCode::Invalid) {
+            self.note_progress(index, cx.now);
+        }
         if is_chained {
             // This finds the earlier requests by the operation's place in its sequence, so it precedes the removal.
             self.end_chained(index, &answer);

@@ -412,6 +412,7 @@ impl Core {
             }
             self.follow(way, &terms, &mut request, None);
         } else if self.try_call(&terms, &request) {
+            self.gateway.note_progress(index, now);
             self.gateway.remove(index);
         } else if let Some(bytes) = self.owner.room.lacked.take() {
             self.gateway.put_off(index, bytes);

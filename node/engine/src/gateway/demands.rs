@@ -8,7 +8,6 @@
 use std::time::Duration;
 
 use proto::cause;
-use proto::codec::batch;
 use proto::message::{Answer, Request};
 use proto::peer::NodeName;
 use proto::time::Now;
@@ -77,19 +76,6 @@ impl Gateway {
         }
     }
 
-    /// The owner serves the slot of an operation, but is busy. A long value waits there until the replicas have taken
-    /// earlier ones, and a long message waits for its subscribers. So their sequences get more time. The extensions are
-    /// limited, because the owner may be stuck.
-    pub(crate) fn note_busy(&mut self, index: u16, now: Now) {
-        let operation = self.operations.at(index);
-        if operation.length == Length::Granted || operation.held_bytes() > batch::BYTES_FULL {
-            let since = *operation.busy_since.get_or_insert(now.mono);
-            if now.mono < since + self.request_deadline * BUSY_DEADLINES_MAX {
-                self.renew_sequence(index, now);
-            }
-        }
-    }
-
     /// A part of a long answer has arrived, so the reads that wait for this peer are not repeated or relayed for a
     /// while. Another attempt would only fetch another copy of the answer.
     pub(crate) fn handle_chunk(&mut self, from: &NodeName, now: Now) {
@@ -103,17 +89,4 @@ impl Gateway {
         let first = ordering_key.and_then(|it| self.order.all(it).next());
         first.is_some_and(|it| self.operations.at(it).stage == Stage::Room)
     }
-
-    /// Gives all operations in the sequence of this one their whole time again.
-    pub(super) fn renew_sequence(&mut self, index: u16, now: Now) {
-        let deadline = now.mono + self.request_deadline;
-        let ordering_key = self.operations.at(index).ordering_key;
-        for index in ordering_key.into_iter().flat_map(|it| self.order.all(it)) {
-            self.operations.at(index).terms.deadline = deadline;
-        }
-        self.own_until = self.own_until.max(deadline);
-    }
 }
-
-/// A busy owner renews the deadline of an operation for at most so many times `request_deadline`.
-const BUSY_DEADLINES_MAX: u32 = 10;

@@ -21,7 +21,6 @@ use proto::frame::Frame;
 use proto::message::{Answer, Failed, FailureCode, Request, RequestId, Route};
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
-use proto::time::Now;
 
 use super::operation::{Length, Operation, READ_TIMEOUT_MIN, Stage};
 use super::order::{Access, OrderingKey};
@@ -224,20 +223,6 @@ impl Gateway {
                 // The owner was out of reach just now, so this read does not wait for the relay delay again.
                 next.relay_at = next.terms.since;
             }
-        }
-    }
-
-    /// An operation ends with this answer. On a detour a sequence goes one request at a time, so a long one outlasts any
-    /// deadline although each request is quick. It therefore gets more time as long as its owner carries requests out.
-    pub(super) fn note_progress(&mut self, index: u16, answer: &Answer<&[u8]>, now: Now) {
-        // A renewal walks the whole sequence, so it waits until half of the time is over.
-        let is_half_over =
-            self.operations.at(index).terms.deadline < now.mono + self.request_deadline / 2;
-        // `Invalid` is a finding about the key, like the result of a read.
-        let is_carried_out =
-            !matches!(answer, Answer::Failed(it) if it.code != FailureCode::Invalid);
-        if is_half_over && is_carried_out {
-            self.renew_sequence(index, now);
         }
     }
 

@@ -77,7 +77,7 @@ fn writes_through_a_deputy_do_not_each_take_all_later_ones_along() {
     assert!(bytes < 5 * 40 * 1_000, "{bytes}");
 }
 
-/// Regression: the requests went one at a time, and those behind the first few hundred missed their deadline.
+/// Regression: the requests went one at a time, and the last ones missed their deadline.
 #[test]
 fn a_pipeline_through_a_deputy_may_take_longer_than_the_deadline() {
     for is_write in [false, true] {
@@ -92,6 +92,21 @@ fn a_pipeline_through_a_deputy_may_take_longer_than_the_deadline() {
             assert!(!answer.is_failed(), "{answer:?}");
         }
         assert!(net.now().mono > begun + deadline);
+    }
+}
+
+#[test]
+fn no_write_of_a_slow_pipeline_is_applied_after_eleven_deadlines() {
+    let (mut net, keys) = with_deputy();
+    let end = net.now().mono + 11 * Duration::from_secs(5);
+    let writes = net.begin_all(GATEWAY, &[append(keys[0], b"a"); 800]);
+    let is_applied = |it: &&Ticket| !wait_on_slow_links(&mut net, **it).is_failed();
+    let applied = writes.iter().take_while(is_applied).count();
+    assert!((100..writes.len()).contains(&applied), "{applied}");
+    assert!(net.now().mono <= end);
+    net.run(100);
+    for write in &writes[applied + 1..] {
+        assert!(net.answer(*write).is_some_and(|it| it.is_failed()));
     }
 }
 

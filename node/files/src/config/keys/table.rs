@@ -531,7 +531,7 @@ pub const KEYS: &[Key] = &[
         duration(Duration::from_millis(50), seconds(300), |c, v| {
             c.request_deadline = v;
         }),
-        "Longest time until a client's request gets an answer or an error",
+        "Time after which a client's request fails if it makes no progress",
     )),
     dht(
         "reach_timeout",
