@@ -1,6 +1,7 @@
 //! Tests of writes whose answers are lost, in rings of whole nodes.
 
 mod crashes;
+mod deadlines;
 mod joins;
 mod order;
 mod pipelines;

@@ -12,7 +12,6 @@ use storage::wal::disk::DiskErrorKind;
 
 use super::pipelines::append;
 use super::{GATEWAY, value};
-use crate::request::Ticket;
 use crate::testnet::{Hold, Plan, Sent, TestNet, params};
 
 /// Regression: the reads were passed on one at a time until the slot had its turn, and missed their deadline.
@@ -77,55 +76,6 @@ fn writes_through_a_deputy_do_not_each_take_all_later_ones_along() {
     assert!(bytes < 5 * 40 * 1_000, "{bytes}");
 }
 
-/// Regression: the requests went one at a time, and the last ones missed their deadline.
-#[test]
-fn a_pipeline_through_a_deputy_may_take_longer_than_the_deadline() {
-    for is_write in [false, true] {
-        let (mut net, keys) = with_deputy();
-        let request = match is_write {
-            true => append(keys[0], b"a"),
-            false => Request::get(keys[0]),
-        };
-        let (begun, deadline) = (net.now().mono, Duration::from_secs(5));
-        for ticket in net.begin_all(GATEWAY, &[request; 100]) {
-            let answer = wait_on_slow_links(&mut net, ticket);
-            assert!(!answer.is_failed(), "{answer:?}");
-        }
-        assert!(net.now().mono > begun + deadline);
-    }
-}
-
-#[test]
-fn no_write_of_a_slow_pipeline_is_applied_after_eleven_deadlines() {
-    let (mut net, keys) = with_deputy();
-    let end = net.now().mono + 11 * Duration::from_secs(5);
-    let writes = net.begin_all(GATEWAY, &[append(keys[0], b"a"); 800]);
-    let is_applied = |it: &&Ticket| !wait_on_slow_links(&mut net, **it).is_failed();
-    let applied = writes.iter().take_while(is_applied).count();
-    assert!((100..writes.len()).contains(&applied), "{applied}");
-    assert!(net.now().mono <= end);
-    net.run(100);
-    for write in &writes[applied + 1..] {
-        assert!(net.answer(*write).is_some_and(|it| it.is_failed()));
-    }
-}
-
-#[test]
-fn a_pipeline_that_gets_no_more_answers_fails_within_one_deadline() {
-    let (mut net, keys) = with_deputy();
-    let reads = net.begin_all(GATEWAY, &[Request::get(keys[0]); 100]);
-    let (answered, rest) = reads.split_at(50);
-    for read in answered {
-        assert!(!wait_on_slow_links(&mut net, *read).is_failed());
-    }
-    net.kill(JOINER);
-    net.kill(DEPUTY);
-    net.run(5_100);
-    for read in rest {
-        assert!(net.answer(*read).is_some_and(|it| it.is_failed()));
-    }
-}
-
 #[test]
 fn an_owner_serves_again_when_the_joiner_has_stopped_claiming() {
     let (mut net, _, mut unread) = with_slow_claims(600);
@@ -157,7 +107,7 @@ fn an_owner_waits_for_the_claim_of_a_busy_joiner() {
 }
 
 /// A ring in which the joiner passes the requests on its keys to a deputy, because its disk is full.
-fn with_deputy() -> (TestNet, Vec<Key>) {
+pub(super) fn with_deputy() -> (TestNet, Vec<Key>) {
     let mut net = TestNet::new(3, 1);
     let keys = net.keys_of(JOINER);
     net.disk((JOINER, 0)).write_error = Some(DiskErrorKind::Full);
@@ -165,20 +115,6 @@ fn with_deputy() -> (TestNet, Vec<Key>) {
     net.run(5_000);
     assert_eq!(net.keys_of(JOINER).len(), 0);
     (net, keys)
-}
-
-/// Waits for an answer while each hop takes 20 ms.
-fn wait_on_slow_links(net: &mut TestNet, ticket: Ticket) -> Answer<Vec<u8>> {
-    let answer = (0..300).find_map(|_| {
-        net.answer(ticket).or_else(|| {
-            let frames = Vec::from_iter(std::iter::from_fn(|| net.take_frame()));
-            net.skip(Duration::from_millis(20));
-            frames.into_iter().for_each(|it| net.deliver_frame(it));
-            net.run_timers();
-            None
-        })
-    });
-    answer.expect("an answer by the deadline")
 }
 
 /// The disk has room again, and the joiner has begun one claim every 400 ms for this time. Also returns
@@ -234,5 +170,5 @@ fn pass_a_millisecond(net: &mut TestNet, unread: &mut Vec<Sent>) {
     }
 }
 
-const JOINER: usize = 1;
-const DEPUTY: usize = 2;
+pub(super) const JOINER: usize = 1;
+pub(super) const DEPUTY: usize = 2;
