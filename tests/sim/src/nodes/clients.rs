@@ -15,6 +15,7 @@ use super::founding::check_two_disks;
 use super::history::{History, Sight, WriteId};
 use super::host::Asked;
 use super::node_events::NodeState;
+use super::room::RENEWED_DEADLINES_MAX;
 use super::swarm::Load;
 use super::world::{Connection, World};
 use crate::log_oracle::Found;
@@ -301,7 +302,7 @@ impl Clients {
             ));
         };
         note_coverage(&answer, coverage);
-        if !matches!(&answer, Answer::Failed(it) if it.code != FailureCode::Invalid) {
+        if asked.may_be_progress(&answer) {
             self.renew_sequence(world, ticket, &asked);
         }
         // The route adds up all attempts, whereas the path is that of the last one.
@@ -396,7 +397,14 @@ impl Clients {
 
     /// A request was carried out, so the others of its connection and slot may get their whole time again.
     fn renew_sequence(&mut self, world: &World, ticket: Ticket, ended: &Pending) {
-        let by = world.now() + world.setup().request_deadline + ANSWER_SLACK;
+        let deadline = world.setup().request_deadline;
+        let excused = self.excused.get(&ended.node).copied().unwrap_or_default();
+        // A program counts when it runs, which may be a deadline before its answer.
+        let renews_until = ended.sent.at.max(excused) + deadline * (RENEWED_DEADLINES_MAX + 1);
+        if world.now() > renews_until {
+            return;
+        }
+        let by = world.now() + deadline + ANSWER_SLACK;
         let sequence = |ticket, it: &Pending| (it.node, Connection::number_of(ticket), it.slot);
         for (&other, asked) in &mut self.asked {
             if ended.slot.is_some() && sequence(other, asked) == sequence(ticket, ended) {
@@ -429,6 +437,13 @@ impl Clients {
 }
 
 impl Pending {
+    /// Whether the owner may have carried the request out. A gateway counts a program on its own slots as soon as
+    /// that has run, although its writes can still fail.
+    fn may_be_progress(&self, answer: &Answer<Vec<u8>>) -> bool {
+        let has_failed = matches!(answer, Answer::Failed(it) if it.code != FailureCode::Invalid);
+        !has_failed || (self.is_own && matches!(self.what, What::Call))
+    }
+
     fn judge(
         &self,
         answer: &Answer<Vec<u8>>,

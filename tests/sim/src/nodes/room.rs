@@ -42,7 +42,7 @@ impl World {
     /// The latest time from which the deadline of a request counts again, if its connection had a grant.
     pub(super) fn renewed_at(&self, node: usize, ticket: Ticket) -> Option<Duration> {
         let granted_at = self.room.granted_at(node, Connection::number_of(ticket))?;
-        let busy_until = granted_at + self.setup.request_deadline * BUSY_DEADLINES_MAX;
+        let busy_until = granted_at + self.setup.request_deadline * RENEWED_DEADLINES_MAX;
         Some(
             self.room
                 .healed_at
@@ -115,8 +115,8 @@ fn ticket_of(asker: Asker) -> Ticket {
     }
 }
 
-/// The reference promises this limit on the wait for a busy owner.
-pub(super) const BUSY_DEADLINES_MAX: u32 = 10;
+/// The reference promises this limit on the wait for a busy owner, and on that in a slow sequence.
+pub(super) const RENEWED_DEADLINES_MAX: u32 = 10;
 
 /// No room, room for a part of a turn's answers, and room for all.
 const OFFERS_BYTES: [usize; 3] = [0, 100, 1 << 20];

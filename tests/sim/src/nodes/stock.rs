@@ -11,7 +11,7 @@ use proto::slot::Slot;
 
 use crate::nodes::host::Asked;
 use crate::nodes::node_events::{NodeEvent, NodeState};
-use crate::nodes::room::BUSY_DEADLINES_MAX;
+use crate::nodes::room::RENEWED_DEADLINES_MAX;
 use crate::nodes::world::World;
 
 pub(super) struct Stock {
@@ -245,7 +245,7 @@ impl Stock {
             open.insert(ticket.expect("the node serves"), number);
         }
         // The deadline of a request begins again when it gets room for its answer.
-        let wait_max = world.setup().request_deadline * (BUSY_DEADLINES_MAX + 2);
+        let wait_max = world.setup().request_deadline * (RENEWED_DEADLINES_MAX + 2);
         let (mut answers, bound) = (Vec::new(), world.now() + wait_max);
         while !open.is_empty() {
             match world.poll_answer() {
