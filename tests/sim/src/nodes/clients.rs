@@ -71,7 +71,9 @@ enum What {
     Get,
     Lookup(Id),
     /// A request of the ledger, the workload or a pipeline.
-    Call,
+    Call {
+        is_program: bool,
+    },
 }
 
 impl Clients {
@@ -200,7 +202,9 @@ impl Clients {
         request: Request<Vec<u8>>,
     ) -> Option<Ticket> {
         let sent = sight(world, history, number_of(&request.key).unwrap_or(0));
-        self.ask(world, node, Asked::Key(request), What::Call, sent)
+        let is_program = request.is_call();
+        let what = What::Call { is_program };
+        self.ask(world, node, Asked::Key(request), what, sent)
     }
 
     /// The same over a connection.
@@ -213,8 +217,10 @@ impl Clients {
     ) -> Option<Ticket> {
         let (node, sent) = (connection.node, sight(world, history, 0));
         let (slot, is_own) = (Some(request.key.slot()), owns(world, node, &request));
+        let is_program = request.is_call();
         let ticket = world.ask_on(connection, request)?;
-        self.note_asked(world, ticket, (node, slot, is_own), What::Call, sent);
+        let what = What::Call { is_program };
+        self.note_asked(world, ticket, (node, slot, is_own), what, sent);
         Some(ticket)
     }
 
@@ -339,7 +345,7 @@ impl Clients {
         asked
             .judge(&answer, history, &now)
             .map_err(|why| format!("node {node} answers {ticket:?}: {why}"))?;
-        if matches!(asked.what, What::Call) {
+        if matches!(asked.what, What::Call { .. }) {
             let mut answer = answer.clone();
             let may_repeat = answer.route_mut().is_some_and(|it| asked.may_repeat(*it));
             self.heard.push_back(Heard {
@@ -373,7 +379,7 @@ impl Clients {
             if asked.node == node {
                 forgotten.insert(*ticket);
                 asked.give_up(history);
-                if matches!(asked.what, What::Call) {
+                if matches!(asked.what, What::Call { .. }) {
                     self.heard.push_back(Heard {
                         ticket: *ticket,
                         answer: None,
@@ -395,7 +401,7 @@ impl Clients {
             .for_each(|asked| asked.by += time);
     }
 
-    /// A request was carried out, so the others of its connection and slot may get their whole time again.
+    /// A request has made progress, so the others of its connection and slot may get their whole time again, up to a limit.
     fn renew_sequence(&mut self, world: &World, ticket: Ticket, ended: &Pending) {
         let deadline = world.setup().request_deadline;
         let excused = self.excused.get(&ended.node).copied().unwrap_or_default();
@@ -437,11 +443,11 @@ impl Clients {
 }
 
 impl Pending {
-    /// Whether the owner may have carried the request out. A gateway counts a program on its own slots as soon as
-    /// that has run, although its writes can still fail.
+    /// Whether the gateway may count this answer as progress. It counts a program as soon as its own node has taken
+    /// it, although that can still end in a failure.
     fn may_be_progress(&self, answer: &Answer<Vec<u8>>) -> bool {
         let has_failed = matches!(answer, Answer::Failed(it) if it.code != FailureCode::Invalid);
-        !has_failed || (self.is_own && matches!(self.what, What::Call))
+        !has_failed || matches!(self.what, What::Call { is_program: true })
     }
 
     fn judge(
@@ -476,7 +482,7 @@ impl Pending {
             }
             (What::Get, Answer::Absent(_)) => history.absent(&self.sent, now),
             (What::Lookup(target), Answer::Owner(found)) => check_owner(target, found),
-            (What::Get | What::Lookup(_), Answer::Failed(_)) | (What::Call, _) => Ok(()),
+            (What::Get | What::Lookup(_), Answer::Failed(_)) | (What::Call { .. }, _) => Ok(()),
             (what, answer) => Err(format!("{what:?} is answered by {answer:?}")),
         }
     }
@@ -496,7 +502,7 @@ impl Pending {
     fn give_up(&self, history: &mut History) {
         match self.what {
             What::Put(id) | What::Delete(id) => history.unknown(id),
-            What::Get | What::Lookup(_) | What::Call => {}
+            What::Get | What::Lookup(_) | What::Call { .. } => {}
         }
     }
 }

@@ -115,7 +115,8 @@ fn ticket_of(asker: Asker) -> Ticket {
     }
 }
 
-/// The reference promises this limit on the wait for a busy owner, and on that in a slow sequence.
+/// A busy owner, or progress, renews a deadline for at most so many times `request_deadline`. With the last deadline,
+/// that makes the eleven of the reference.
 pub(super) const RENEWED_DEADLINES_MAX: u32 = 10;
 
 /// No room, room for a part of a turn's answers, and room for all.
