@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proto::key::Key;
-use proto::message::{Answer, Request};
+use proto::message::{Answer, FailureCode, Request};
 use proto::slot::SlotSet;
 
 use super::{Asked, Setup, World, seconds, settle};
@@ -150,7 +150,7 @@ impl Trial {
         self.world.fill_memory(host, has(Fault::FullMemory));
     }
 
-    /// After [`RECOVERY_MAX`], a write to each slot has to succeed.
+    /// After [`RECOVERY_MAX`], a write to each slot has to succeed, unless a host has no memory for it.
     fn expect_service(&mut self, event: &str) {
         let since = self.world.now();
         self.write_until(since + RECOVERY_MAX + PASS);
@@ -188,11 +188,18 @@ impl Trial {
         self.world.run_for(TICK);
         while let Some((_, ticket, answer)) = self.world.poll_answer() {
             let (sent_at, key) = self.open.remove(&ticket.0).unwrap();
-            if !matches!(answer, Answer::Stored(_)) && !self.is_owner_full(&key) {
+            let is_served = matches!(answer, Answer::Stored(_)) || self.is_rightly_refused(&answer);
+            if !is_served && !self.is_owner_full(&key) {
                 let failure = (sent_at, format!("{answer:?}"));
                 self.last_failure = self.last_failure.take().max(Some(failure));
             }
         }
+    }
+
+    /// Each host copies every slot, so while the memory of one is full, the owners take no write that adds data.
+    fn is_rightly_refused(&self, answer: &Answer<Vec<u8>>) -> bool {
+        self.faults.contains(&Some(Fault::FullMemory))
+            && matches!(answer, Answer::Failed(it) if it.code == FailureCode::MemoryFull)
     }
 
     /// A host with full memory keeps its slots, and refuses their writes.
