@@ -187,9 +187,8 @@ impl Trial {
     fn tick(&mut self) {
         self.world.run_for(TICK);
         while let Some((_, ticket, answer)) = self.world.poll_answer() {
-            let (sent_at, key) = self.open.remove(&ticket.0).unwrap();
-            let is_served = matches!(answer, Answer::Stored(_)) || self.is_rightly_refused(&answer);
-            if !is_served && !self.is_owner_full(&key) {
+            let (sent_at, _) = self.open.remove(&ticket.0).unwrap();
+            if !matches!(answer, Answer::Stored(_)) && !self.is_rightly_refused(&answer) {
                 let failure = (sent_at, format!("{answer:?}"));
                 self.last_failure = self.last_failure.take().max(Some(failure));
             }
@@ -200,15 +199,6 @@ impl Trial {
     fn is_rightly_refused(&self, answer: &Answer<Vec<u8>>) -> bool {
         self.faults.contains(&Some(Fault::FullMemory))
             && matches!(answer, Answer::Failed(it) if it.code == FailureCode::MemoryFull)
-    }
-
-    /// A host with full memory keeps its slots, and refuses their writes.
-    fn is_owner_full(&self, key: &Key) -> bool {
-        let shard = key.slot().shard(self.world.setup().shards);
-        (0..HOSTS).any(|host| {
-            self.faults[host] == Some(Fault::FullMemory)
-                && self.world.core(host, shard).unwrap().serves(key)
-        })
     }
 }
 
