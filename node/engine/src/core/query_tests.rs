@@ -8,14 +8,14 @@ use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
 use proto::key::Key;
 use proto::message::{Answer, Request};
-use redis_commands::program::{Mode, Outcome, Program};
+use redis_commands::program::{Mode, Outcome};
 use redis_commands::query::Query;
 use redis_commands::table::{KEY_COMMANDS, KeyCommand, takes};
 use storage::store::Eviction;
 
 use super::Core;
 use crate::cluster::formats::Support;
-use crate::testnet::{Hold, Place, Plan, Reads, TestNet};
+use crate::testnet::{Hold, Place, Plan, Reads, TestNet, program};
 
 const VISITOR: Place = (0, 0);
 const OWNER: Place = (0, 1);
@@ -66,12 +66,7 @@ impl Ring {
     }
 
     fn program(&self, may_write: bool, commands: &[&str]) -> Request<Vec<u8>> {
-        let mut program = Program::default();
-        for command in commands {
-            let words = self.words(command);
-            let words = Vec::from_iter(words.iter().map(String::as_bytes));
-            program.push(self.mode(may_write), &words);
-        }
+        let program = program(self.mode(may_write), &self.tag, commands);
         program.request(self.key()).unwrap()
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use proto::message::{Answer, Request};
 use proto::peer::NodeName;
+use redis_commands::program::{Mode, Program};
 use replication::ReplicaConfig;
 use storage::shard::{GenerationCounter, ShardConfig};
 
@@ -34,6 +35,16 @@ pub(super) fn generations(first: u64) -> GenerationCounter {
 /// The founded rings of [`plans`].
 pub(crate) fn rings(hosts: usize, shards: u8) -> impl Iterator<Item = TestNet> {
     plans(hosts, shards).map(Plan::found)
+}
+
+/// A program of these commands. A `@` in them stands for `name`, which may contain spaces.
+pub(crate) fn program(mode: Mode, name: &str, commands: &[&str]) -> Program {
+    let mut program = Program::default();
+    for command in commands {
+        let words = Vec::from_iter(command.split(' ').map(|it| it.replace('@', name)));
+        program.push(mode, &Vec::from_iter(words.iter().map(String::as_bytes)));
+    }
+    program
 }
 
 /// The settings of a shard outside any net.

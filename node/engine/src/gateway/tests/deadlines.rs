@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use proto::message::{Answer, Request};
-use redis_commands::program::{Mode, Outcome, Program};
+use redis_commands::program::{Mode, Outcome};
 
 use super::GATEWAY;
 use super::joins::{DEPUTY, JOINER, with_deputy};
 use super::pipelines::append;
 use crate::request::Ticket;
-use crate::testnet::{Plan, TestNet};
+use crate::testnet::{Plan, TestNet, program};
 
 /// Regression: the requests went one at a time, and the last ones missed their deadline.
 #[test]
@@ -72,13 +72,12 @@ fn a_pipeline_of_programs_on_an_own_slot_may_take_longer_than_the_deadline() {
     let key = net.keys_of(GATEWAY.0)[0];
     let stored = net.ask(GATEWAY, Request::put(key, 0, &[0; 40_000]), 10);
     assert!(!stored.is_failed(), "{stored:?}");
-    let (mut program, name) = (Program::default(), key.name().unwrap());
+    let name = str::from_utf8(key.name().unwrap()).unwrap();
     let mode = Mode {
         may_write: true,
         ..Mode::default()
     };
-    program.push(mode, &[b"INCR", &[b"{", name, b"}count"].concat()]);
-    program.push(mode, &[b"GET", name]);
+    let program = program(mode, name, &["INCR {@}count", "GET @"]);
     let request = program.request(key).unwrap();
     let begun = net.now().mono;
     for ticket in net.begin_all(GATEWAY, &[request.borrowed(); 300]) {

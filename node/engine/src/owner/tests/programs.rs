@@ -8,6 +8,7 @@ use redis_commands::program::{Mode, Outcome, Program};
 use storage::wal::disk::DiskOp;
 
 use super::*;
+use crate::testnet;
 
 const MOVE_ONE: &str = "redis.call('decr', KEYS[1]) return redis.call('hincrby', KEYS[2], 'n', 1)";
 
@@ -17,17 +18,14 @@ fn name(text: &str) -> Key {
 
 /// A program for the slot of `{t}`, whose commands semicolons separate.
 fn program(commands: &str, may_write: bool) -> Program {
-    let mut program = Program::default();
+    let mode = Mode {
+        may_write,
+        ..Mode::default()
+    };
+    let mut program = testnet::program(mode, "{t}", &Vec::from_iter(commands.split("; ")));
     program
         .scripts
         .insert("move".into(), MOVE_ONE.as_bytes().into());
-    for command in commands.split("; ") {
-        let mode = Mode {
-            may_write,
-            ..Mode::default()
-        };
-        program.push(mode, &Vec::from_iter(command.split(' ').map(str::as_bytes)));
-    }
     program
 }
 
