@@ -244,7 +244,7 @@ fn change_addresses(site: &mut Site, new: &[String]) {
     let moved = "
         set -- $new_hosts
         for old in $hosts; do
-          for part in etc/chordite var/lib/chordite enabled; do mv hosts/$old/$part hosts/$1/$part; done
+          for part in etc/chordite var/lib/chordite enabled; do mv -T hosts/$old/$part hosts/$1/$part; done
           shift
         done";
     for block in 0..2 {
