@@ -25,7 +25,7 @@ use self::links::Link;
 pub use self::links::Sent;
 pub use self::plan::{KEYS, Plan, Reads, key, name, params};
 #[cfg(test)]
-pub(crate) use self::tests::{config, no_copies, plans, program, rings, shard};
+pub(crate) use self::tests::{config, no_copies, plans, program, rings, shard, words};
 use crate::core::Core;
 use crate::core::effect::Effect;
 use crate::core::mail::Parcel;

@@ -15,7 +15,7 @@ use storage::store::Eviction;
 
 use super::Core;
 use crate::cluster::formats::Support;
-use crate::testnet::{Hold, Place, Plan, Reads, TestNet, program};
+use crate::testnet::{Hold, Place, Plan, Reads, TestNet, program, words};
 
 const VISITOR: Place = (0, 0);
 const OWNER: Place = (0, 1);
@@ -61,10 +61,6 @@ impl Ring {
         }
     }
 
-    fn words(&self, command: &str) -> Vec<String> {
-        Vec::from_iter(command.split(' ').map(|it| it.replace('@', &self.tag)))
-    }
-
     fn program(&self, may_write: bool, commands: &[&str]) -> Request<Vec<u8>> {
         let program = program(self.mode(may_write), &self.tag, commands);
         program.request(self.key()).unwrap()
@@ -84,7 +80,7 @@ impl Ring {
 
     /// The reply on the fast path of the shard that has the keys, if there is one.
     fn ask_fast(&mut self, command: &str) -> Option<String> {
-        let (words, key, mut reply) = (self.words(command), self.key(), None);
+        let (words, key, mut reply) = (words(&self.tag, command), self.key(), None);
         let query = Query {
             mode: self.mode(false),
             words: &Vec::from_iter(words.iter().map(String::as_bytes)),

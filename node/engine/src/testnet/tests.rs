@@ -37,11 +37,16 @@ pub(crate) fn rings(hosts: usize, shards: u8) -> impl Iterator<Item = TestNet> {
     plans(hosts, shards).map(Plan::found)
 }
 
-/// A program of these commands. A `@` in them stands for `name`, which may contain spaces.
+/// The words of a command. A `@` in them stands for `name`, which may contain spaces.
+pub(crate) fn words(name: &str, command: &str) -> Vec<String> {
+    Vec::from_iter(command.split(' ').map(|it| it.replace('@', name)))
+}
+
+/// A program of these commands, each split by [`words`].
 pub(crate) fn program(mode: Mode, name: &str, commands: &[&str]) -> Program {
     let mut program = Program::default();
     for command in commands {
-        let words = Vec::from_iter(command.split(' ').map(|it| it.replace('@', name)));
+        let words = words(name, command);
         program.push(mode, &Vec::from_iter(words.iter().map(String::as_bytes)));
     }
     program
