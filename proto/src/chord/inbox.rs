@@ -103,7 +103,7 @@ impl Chord {
         now: Duration,
     ) -> Result<(), Misbehaviour> {
         match (ask.purpose, message) {
-            (_, Message::Answer(Answer::Failed(_))) => self.member_dead(ask, now),
+            (_, Message::Answer(Answer::Failed(_))) => self.member_absent(ask, now),
             (Purpose::Head, Message::Neighbours(said)) => {
                 answers_as(&said.member, &ask.to)?;
                 self.head_answered(&ask.to, said, now);
@@ -136,11 +136,20 @@ impl Chord {
         self.member_dead(ask, now);
     }
 
-    /// The member `ask.to` is dead, or its host says that it is not in the ring.
+    /// The member `ask.to` is dead. The next rounds do not wait for it again.
     pub(super) fn member_dead(&mut self, ask: &Ask, now: Duration) {
+        if matches!(ask.purpose, Purpose::Head | Purpose::Candidate) {
+            self.mark_dead(&ask.to, now);
+        }
+        self.member_absent(ask, now);
+    }
+
+    /// The member `ask.to` is dead, or its host has refused. A refusal is not remembered: it may end
+    /// at any moment, as when that host can dial this one again, and to ask again costs no timeout.
+    fn member_absent(&mut self, ask: &Ask, now: Duration) {
         match ask.purpose {
-            Purpose::Head => self.head_dead(&ask.to, now),
-            Purpose::Candidate => self.candidate_dead(&ask.to, now),
+            Purpose::Head => self.head_absent(&ask.to, now),
+            Purpose::Candidate => self.candidate_absent(&ask.to, now),
             Purpose::Predecessor => self.predecessor_dead(&ask.to, now),
             Purpose::Join => self.join_failed(now),
             Purpose::Leave => self.leave_answered(),

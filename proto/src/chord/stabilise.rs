@@ -123,9 +123,8 @@ impl Chord {
         self.consider(head, said.predecessor.as_ref(), now);
     }
 
-    pub(super) fn head_dead(&mut self, head: &Peer, now: Duration) {
+    pub(super) fn head_absent(&mut self, head: &Peer, now: Duration) {
         self.successors.remove(&head.id());
-        self.mark_dead(head, now);
         self.note_change();
         self.ask_head(now);
     }
@@ -139,8 +138,7 @@ impl Chord {
         self.consider(who, said.predecessor.as_ref(), now);
     }
 
-    pub(super) fn candidate_dead(&mut self, who: &Peer, now: Duration) {
-        self.mark_dead(who, now);
+    pub(super) fn candidate_absent(&mut self, who: &Peer, now: Duration) {
         match self.successors.head().cloned() {
             Some(head) => self.notify(&head),
             None if self.predecessor.as_ref() == Some(who) => {
@@ -211,6 +209,8 @@ impl Chord {
     /// is asked next. Otherwise, if the predecessor is not this member, `head` is notified of this
     /// member.
     fn consider(&mut self, head: &Peer, predecessor: Option<&Peer>, now: Duration) {
+        // A candidate that refuses ends the round, and this member must not rest then.
+        self.stabilising.is_agreed = predecessor == Some(&self.me);
         let closer = predecessor.filter(|p| p.id().is_between(&self.me.id(), &head.id()));
         // Lookups never show that siblings are in different rings: a host answers for all of them.
         if let Some(candidate) = self.skipped_sibling().or(closer).cloned()
@@ -218,7 +218,6 @@ impl Chord {
         {
             return self.ask_neighbours(candidate, Purpose::Candidate, now);
         }
-        self.stabilising.is_agreed = predecessor == Some(&self.me);
         if !self.stabilising.is_agreed {
             self.notify(head);
         }
