@@ -1,6 +1,7 @@
 //! Cases of whole rings, each with several seeds: they form, heal, merge and find owners. A seed
 //! that has failed once fails every time.
 
+mod absences;
 mod founding;
 mod places;
 mod proximity;
