@@ -53,9 +53,19 @@ pub(super) fn the_values_that_an_undeclared_restore_removes_count_as_possibly_lo
         let answers = pipe(hosts.endpoint(2), KEYS, |key| format!("GET key{key}"));
         answers.iter().all(|it| it == "old").then_some(())
     });
+    // Host 1 has voted twice, so the ties of the terms may decide whose copy of a slot stays. With a write of each
+    // side in the same slot, an acknowledged value is removed either way.
+    let beside = |key| format!("SET {{key{key}}}beside {NEW}");
+    write(hosts.endpoint(2), KEYS, beside);
     hosts.start([0]);
-    hosts.running[&0].wait_log(&["WARN", "may have been acknowledged"]);
-    assert!(hosts.metric(0, "chordite_values_possibly_lost_total") > 0);
+    hosts.wait_in_sync();
+    let lost = |host| hosts.metric(host, "chordite_values_possibly_lost_total");
+    deadline::until("the hosts count a value for each key", secs(60), || {
+        ((0..3).map(lost).sum::<u64>() >= KEYS as u64).then_some(())
+    });
+    for host in (0..3).filter(|it| lost(*it) > 0) {
+        hosts.running[&host].wait_log(&["WARN", "may have been acknowledged"]);
+    }
 }
 
 fn restore(dir: &Path) {
